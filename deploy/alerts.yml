@@ -23,6 +23,16 @@ groups:
         for: 30s
         annotations:
           summary: "slots are not served, as they wait for a node: see `larder cluster status`"
+      - alert: LarderDiskFailing
+        expr: max(larder_warning{kind="disk_failing"}) == 1
+        for: 30s
+        annotations:
+          summary: "a disk is full or fails, so its machine cannot keep writes: see `larder cluster status`"
+      - alert: LarderDiskNearlyFull
+        expr: max(larder_warning{kind="disk_nearly_full"}) == 1
+        for: 1m
+        annotations:
+          summary: "a disk has no room for the next save or rewrite: see `larder cluster status`"
       - alert: LarderVoterDown
         expr: max(larder_warning{kind="voter_down"}) == 1
         for: 1m

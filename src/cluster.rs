@@ -113,7 +113,8 @@
 //! # Why a stop loses no write
 //!
 //! A node that stops with keys *seals*: it stops serving, and writes a final snapshot with all that a standby inherits.
-//! Loading that is a takeover, so the rules above apply. It needs no authority until the next start.
+//! Loading that is a takeover, so the rules above apply. It needs no authority until the next start. `cluster/life.rs`
+//! decides when a node seals.
 //!
 //! 1. *tenure*: a table names the one process of a member that may get leases (`cluster/failover/tenures.rs`). Another one is
 //!    admitted by a new table, which revokes the member's stream.
@@ -122,6 +123,7 @@
 //!    the table that admits its loader makes every copy of the file void.
 //! 4. *lineage*: a process that is admitted anew forgets its slots and their tickets, as another one may have served them in between.
 //! 5. *addressed*: keys are handed over only to a process that knows the table which has admitted their next owner.
+//! 6. *refuse*: a next owner evicts nothing for the keys of a stopping server that can save them.
 //!
 //! Below feature level 2, a cluster parks its slots instead (`cluster/compat/parked.rs`).
 //!
@@ -136,6 +138,8 @@
 //!    both as long as their slots would.
 //! 4. *sync*: whatever its policy, a log is synced before its node serves under a new tenure, confirms a table that gives
 //!    it slots, a handover or a step of a transaction. So is the log of its standby.
+//! 5. *compare*: even an exact log waits briefly for the other one of its pair, and the higher position wins
+//!    (`authority/copies.rs`).
 //!
 //! # Why silence loses no keys
 //!
@@ -160,6 +164,7 @@ pub(crate) mod failover;
 mod follower;
 mod handle;
 mod lease;
+pub(crate) mod life;
 mod links;
 pub(crate) mod metadata;
 pub(crate) mod migration;
@@ -221,8 +226,8 @@ pub(crate) use table::ClusterTable;
 pub(crate) use table::annex::Annex;
 pub(crate) use table::runs::SlotRuns;
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Update};
-pub(crate) use voters::outage;
 pub use voters::{
     Candidate, Change as VotersChange, GroupStatus, Mark, ORDER_MS, PendingOrders, RaftMember,
     VOTERS, VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus, next_change,
 };
+pub(crate) use voters::{keep_votes, outage};

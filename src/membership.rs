@@ -26,7 +26,6 @@
 
 mod compat;
 mod coordinator;
-mod departure;
 mod disk;
 mod duplicate;
 mod enrolment;

@@ -369,6 +369,11 @@ impl Source {
         if problem.is_none() && self.server.role != Role::Node {
             problem = nodes.iter().all(|node| !node.up).then(|| "no node is up".to_owned());
         }
+        if let Some(why) = &*self.server.process.why_unprotected.lock() {
+            problem.get_or_insert(format!(
+                "this server serves, but no other one should be stopped now: {why}"
+            ));
+        }
         let own = Pairing::of(&self.server);
         // A rolling update must not go on to its owner.
         if let Some(owner) = own.partner.as_ref().filter(|_| own.is_standby && !own.is_in_sync) {

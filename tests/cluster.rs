@@ -11,7 +11,7 @@ mod cuts;
 mod data_directory;
 mod diagnostics;
 mod direct;
-mod disks;
+pub mod disks;
 mod failing;
 mod faults;
 mod fills;

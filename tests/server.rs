@@ -3,6 +3,7 @@
 mod access;
 mod advice;
 mod alone;
+mod failing_disks;
 mod lifecycle;
 mod machines;
 mod prometheus;
@@ -10,6 +11,7 @@ mod recipe;
 mod reports;
 mod sentinel;
 mod soak;
+mod stops;
 
 use crate::tools::{Output, run_within};
 use crate::util::{Conn, Server, Value, free_port, larder_of, ok, wait_for};
@@ -93,24 +95,40 @@ impl Site {
         let own = format!(
             "--bind @{number} --port {PORT} --dir {number} --sentinel-port {SENTINEL_PORT}"
         );
-        let common = "--join @1,@2,@3 --replicas 1 --cluster-key-file key --maxmemory 200mb";
+        let mut common = "--join @1,@2,@3 --cluster-key-file key".to_owned();
+        for (flag, default) in [("--replicas ", "1"), ("--maxmemory ", "200mb")] {
+            if !flags.contains(flag) {
+                common = format!("{common} {flag}{default}");
+            }
+        }
         self.launch(&format!("server {own} {common} {flags}"), self.addr(number))
     }
 
     fn three(&self, flags: &str) -> [Server; 3] {
         let [third, first, second] = [3, 1, 2].map(|number| self.machine(number, flags));
         let all = [first, second, third].map(Starting::ready);
-        self.wait_even(&[1, 2, 3]);
+        self.wait_even_with(&[1, 2, 3], usize::from(!flags.contains("--replicas 0")));
         all
     }
 
     /// Waits until just these machines are listed, each with a coordinator, an owner and a standby in sync.
     #[track_caller]
     fn wait_even(&self, numbers: &[usize]) {
+        self.wait_even_with(numbers, 1);
+    }
+
+    #[track_caller]
+    fn wait_even_with(&self, numbers: &[usize], standbys: usize) {
         let hosts: Vec<_> =
-            numbers.iter().map(|&it| format!("{} up 1 1 1", self.addr(it))).collect();
+            numbers.iter().map(|&it| format!("{} up 1 1 {standbys}", self.addr(it))).collect();
         for &number in numbers {
             self.wait_status(number, |status| machines(status) == hosts && is_calm(status));
+        }
+        if numbers.len() >= 3 {
+            self.wait_status(numbers[0], |status| {
+                let voters = status["status"]["group"]["voters"].as_array().into_iter().flatten();
+                voters.filter(|it| it["is_voter"] == true).count() >= 3
+            });
         }
     }
 
@@ -171,4 +189,11 @@ fn assert_stored(conn: &mut Conn, count: usize) {
 
 fn setting(conn: &mut Conn, name: &str) -> String {
     conn.cmd(&format!("CONFIG GET {name}")).field(name).unwrap().text()
+}
+
+/// Returns other bytes each time, so that no dictionary compresses them.
+fn random_bytes(len: usize) -> Vec<u8> {
+    let mut bytes = vec![0; len];
+    fastrand::fill(&mut bytes);
+    bytes
 }

@@ -4,13 +4,14 @@
 //! table has assigned to it so far, except those that it has confirmed to have given up.
 
 mod admissions;
+mod copies;
 mod departures;
 mod detours;
 mod file;
 mod grants;
 mod group;
 mod joins;
-mod matching;
+pub(super) mod matching;
 mod moves;
 mod pairing;
 mod parking;

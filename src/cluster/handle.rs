@@ -1,5 +1,6 @@
 //! The state that a server and its membership thread share.
 
+use super::failover::pairs::Disk;
 use super::follower::Route;
 use super::lease::clock::now_ms;
 use super::lease::fences::Fences;
@@ -12,6 +13,7 @@ use super::slots::SlotTable;
 use super::status::leavers::Leavers;
 use super::status::machines::{Card, Register};
 use super::status::outages::Outages;
+use super::status::outlook::{Outlook, Surroundings};
 use super::status::protection;
 use super::status::service::{Service, Unreachable};
 use super::status::warnings::{Profile, Warning};
@@ -114,6 +116,8 @@ pub struct ClusterHandle {
     pub(crate) is_told_to_found: AtomicBool,
     /// The process of this node is to end, so its standby may take its place.
     pub(crate) is_ending: AtomicBool,
+    /// This node would rather save its keys than have their next owners evict others.
+    pub(crate) forbids_eviction: AtomicBool,
     /// A switchover has stopped this node. Its standby might miss a flush, which no fence checks.
     pub(crate) is_halted: AtomicBool,
     pub(crate) outages: Outages,
@@ -170,6 +174,7 @@ impl ClusterHandle {
             profiles: Mutex::default(),
             is_told_to_found: AtomicBool::new(false),
             is_ending: AtomicBool::new(false),
+            forbids_eviction: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
             lost_keys: AtomicU64::new(0),
@@ -331,6 +336,29 @@ impl ClusterHandle {
         protection::standbys(&self.cluster_view(), &self.profiles.lock())
     }
 
+    /// Returns what the cluster can do if the server of this coordinator and these nodes stops.
+    pub(crate) fn outlook(&self, nodes: &[NodeId]) -> Outlook {
+        self.survey(nodes, |it| it.outlook()).unwrap_or_default()
+    }
+
+    /// Returns why a rolling update must not go on after the start of that server, if so.
+    pub(crate) fn why_unprotected(&self, nodes: &[NodeId]) -> Option<String> {
+        self.survey(nodes, |it| it.why_unprotected())
+            .unwrap_or_else(|| Some("no authority has been heard".to_owned()))
+    }
+
+    fn survey<T>(&self, nodes: &[NodeId], ask: impl FnOnce(&Surroundings<'_>) -> T) -> Option<T> {
+        let (view, register) = (self.cluster_view(), self.register.lock().clone());
+        Some(ask(&Surroundings {
+            table: &view.table,
+            status: view.status.as_ref()?,
+            profiles: &self.profiles.lock(),
+            register: &register,
+            coordinator: self.id,
+            nodes,
+        }))
+    }
+
     /// Returns the warnings of this member. `has_password` says whether it asks its own clients for one.
     pub(crate) fn warnings(&self, has_password: bool) -> Vec<Warning> {
         let mistake = |text: &str| Warning::new(Warning::WRONG_JOIN, text.to_owned());
@@ -355,6 +383,10 @@ impl ClusterHandle {
         warnings.extend(Warning::of_databases(databases));
         let clocks = nodes.clone().filter_map(|(at, node)| Some((node.ahead_ms?, at)));
         warnings.extend(Warning::of_clocks(clocks.chain([(0, &*self.address)])));
+        for disk in [Disk::Failing, Disk::NearlyFull] {
+            let alike = nodes.clone().filter(|(_, node)| node.pairing.disk == disk);
+            warnings.extend(Warning::of_disks(alike.map(|(at, _)| at).collect(), disk));
+        }
         let open = nodes.filter(|(_, node)| has_password && !node.has_password);
         for is_protected in [false, true] {
             let alike = open.clone().filter(|(_, node)| node.is_protected == is_protected);

@@ -124,6 +124,14 @@ impl Lease {
         }
     }
 
+    pub(super) fn id(&self) -> NodeId {
+        self.identity.id
+    }
+
+    pub(crate) fn is_only_member(&self) -> bool {
+        self.table.members.values().map(|member| member.id).eq([self.id()])
+    }
+
     /// Returns the last published fence.
     pub fn fence(&self) -> &Arc<Fence> {
         &self.fence

@@ -115,6 +115,8 @@ pub(super) struct Rules {
     pub(super) newest: bool,
     /// A copy of an ended tenure or stream waits for the current ones as long as their slots do.
     pub(super) outdated: bool,
+    /// Of two logs that count as exact, the one with the higher position is used.
+    pub(super) compare: bool,
 }
 
 impl Rules {
@@ -149,6 +151,7 @@ impl Rules {
         logs: true,
         newest: true,
         outdated: true,
+        compare: true,
     };
 }
 

@@ -240,6 +240,29 @@ pub fn next_change(
     })
 }
 
+/// Lets only as many stopping voters count as leaving as there are coordinators to take their votes. The others stay
+/// voters, as after a crash. Otherwise servers that stop one after another would leave a single voter, without whose
+/// disk the cluster could not start again.
+pub(crate) fn keep_votes(raft_members: &[RaftMember], candidates: &mut [Candidate]) {
+    let voters = || raft_members.iter().filter(|it| it.is_voter);
+    if voters().count() < VOTERS {
+        // A single voter passes its vote on by way of two voters.
+        return;
+    }
+    // A coordinator that has lost its log takes its own former vote.
+    let is_spare = |one: &&Candidate| {
+        one.is_up
+            && !one.is_leaving
+            && !one.is_removed
+            && voters().all(|it| it.member != one.member && it.address != one.address)
+    };
+    let spares = candidates.iter().filter(is_spare).count();
+    let stopping = candidates
+        .iter_mut()
+        .filter(|one| one.is_leaving && !one.is_removed && voters().any(|it| it.id == one.id));
+    stopping.skip(spares).for_each(|one| one.is_leaving = false);
+}
+
 /// Returns the voters that the group should have.
 fn next_voters(
     own: VoterId,

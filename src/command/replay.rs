@@ -46,6 +46,7 @@ pub(super) fn apply(
     let (mut missing, _rules) = (HashSet::new(), Rules::pin());
     let (store, now) = (receiver.store().clone(), now_us() / 1000);
     let mut keyspace = store.lock_none(0, now);
+    keyspace.forbids_eviction = receiver.forbids_eviction;
     let (mut records, mut batch) = (Records(block), Vec::with_capacity(PREFETCHED));
     loop {
         for record in records.by_ref().take(PREFETCHED) {
@@ -93,6 +94,9 @@ pub(super) fn apply(
                 execute(index, &mut Context::new(server, session, keyspace), key, edit)
             })?;
             keyspace.release();
+            if matches!(scope, Scope::Slots(_)) {
+                receiver.evicted += std::mem::take(&mut keyspace.evicted);
+            }
             if applied == Applied::Refused {
                 receiver.skip();
                 missing.insert((key.db, key.name.to_vec()));

@@ -41,6 +41,10 @@ pub(crate) struct Receiver {
     /// Portions of a value that was refused or skipped are ignored.
     arriving: Option<Arriving>,
     insistence: Option<Insistence>,
+    /// The sender can keep the keys that do not fit.
+    pub(crate) forbids_eviction: bool,
+    /// The keys that were evicted for those of moving slots.
+    pub(crate) evicted: u64,
 }
 
 /// Converts a time to the receiver's clock.
@@ -53,7 +57,16 @@ impl Receiver {
         let (id, hold) =
             (NEXT_ID.fetch_add(1, Relaxed), Hold { until: u64::MAX, lapses_at: u64::MAX });
         store.budget.begin_receiving();
-        Receiver { store, id, shift_ms, hold, arriving: None, insistence: None }
+        Receiver {
+            store,
+            id,
+            shift_ms,
+            hold,
+            arriving: None,
+            insistence: None,
+            forbids_eviction: false,
+            evicted: 0,
+        }
     }
 
     /// Notes that the sender has compressed values, so that they may not fit here otherwise.
@@ -226,6 +239,12 @@ fn put_string(
 
 impl Drop for Receiver {
     fn drop(&mut self) {
+        if self.evicted > 0 {
+            tracing::warn!(
+                keys = self.evicted,
+                "keys were evicted for those of slots that moved here: raise maxmemory or add a node"
+            );
+        }
         self.skip();
         self.store.budget.horizon.set(self.id, None);
         self.store.budget.end_receiving();

@@ -255,7 +255,7 @@ impl<N: Connections> Driver<N> {
             decides.next_ms = u64::MAX;
             decides.check_ports(now, &self.cluster);
             decides.narrator.check_coordinators(now, self.cluster.id, decides.authority.peers());
-            decides.configure(&self.server.config);
+            decides.configure(&self.server);
             for (id, address) in decides.authority.suspects(now) {
                 self.network.probe(id, address);
             }

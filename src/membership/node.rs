@@ -3,14 +3,13 @@
 mod bequest;
 mod cluster_stop;
 mod colocation;
-mod leaving;
+mod disk_health;
 mod pairing;
 mod recovery;
 mod sealing;
-mod switchover;
+mod stopping;
 
 use super::compat::parking::Parking;
-use super::departure::Departure;
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::enrolment::Enrolment;
@@ -23,6 +22,7 @@ use super::service::{
 };
 use super::steps::{Step, prolong};
 use super::wire::{Answer, Origin, Request};
+use crate::cluster::life::Life;
 use crate::cluster::metadata::EditId;
 use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, Lease, Monitor, NodeAction, NodeId, Order,
@@ -38,14 +38,13 @@ use crate::server::Server;
 use crate::slot::slot_of;
 use crate::store::Store;
 use colocation::Colocation;
+use disk_health::DiskHealth;
 use pairing::Pairing;
-use recovery::{RETRY_MS, Recovery};
-use sealing::Seal;
+use recovery::Recovery;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use switchover::Switchover;
 use tokio::sync::mpsc::Receiver;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
@@ -77,8 +76,6 @@ pub(super) struct Driver {
     down: Vec<NodeId>,
     /// All coordinators have closed their connections while they were heard: they have ended.
     is_deserted: bool,
-    /// So it was when the node was told to stop.
-    was_deserted: bool,
     monitor: Monitor,
     lapse: LeaseTimeout,
     steps: VecDeque<Step>,
@@ -104,24 +101,13 @@ pub(super) struct Driver {
     is_sweep_urgent: Arc<AtomicBool>,
     /// Slots whose keys are hidden.
     hidden: SlotSet,
-    /// Set while the node is leaving.
-    departure: Option<Departure>,
+    life: Life,
     pairing: Pairing,
-    switchover: Option<Switchover>,
-    /// When it began to switch over in order to stop. `drain-timeout` counts from then.
-    ending_ms: Option<u64>,
     parking: Parking,
     file: MemberFile,
-    /// Set once it has stopped serving in order to save.
-    seal: Option<Seal>,
-    /// The seal that waits for transactions: its stop of the cluster, if any, and its deadline.
-    due_seal: Option<(Option<u32>, u64)>,
-    /// It leaves for good, so nobody is to wait for its keys.
-    is_retired: bool,
+    disk: DiskHealth,
     recovery: Recovery,
     colocation: Colocation,
-    /// It was told to stop while its parked keys were not saved.
-    is_stop_deferred: bool,
     /// When this process last ran.
     last_ms: u64,
 }
@@ -153,19 +139,17 @@ impl Driver {
         }
         file.found().into_iter().for_each(|provenance| lease.bring(provenance.clone()));
         let (duplicate, data) = (Duplicate::new(data.as_ref()), data.map(Arc::new));
+        let enrolment = Enrolment::new(data.clone());
+        lease.set_fresh(!enrolment.has_cluster() && file.found().is_none());
         Some(Driver {
             pairing: Pairing::new(&server, file.found().is_some()),
             file,
-            seal: None,
-            due_seal: None,
-            is_retired: false,
+            life: Life::default(),
+            disk: DiskHealth::default(),
             granted_ms: 0,
             answered_ms: 0,
             down: Vec::new(),
             is_deserted: false,
-            was_deserted: false,
-            switchover: None,
-            ending_ms: None,
             resting: SlotSet::default(),
             network,
             lease,
@@ -174,7 +158,7 @@ impl Driver {
             orders,
             store,
             duplicate,
-            enrolment: Enrolment::new(data.clone()),
+            enrolment,
             data,
             replica,
             authority: None,
@@ -191,11 +175,9 @@ impl Driver {
             sweep: None,
             is_sweep_urgent: Arc::default(),
             hidden: SlotSet::default(),
-            departure: None,
             parking,
             recovery: Recovery::default(),
             colocation: Colocation::default(),
-            is_stop_deferred: false,
             last_ms: now_ms(),
         })
     }
@@ -213,8 +195,7 @@ impl Driver {
             let (now, links) = (now_ms(), self.waits_for_links());
             // The copier does nothing before the links are ready.
             let next = links.map_or_else(|| self.copier.next_ms(), |(_, deadline)| deadline);
-            let end = self.departure.as_ref().map_or(u64::MAX, Departure::end_ms);
-            let end = if self.due_seal.is_some() { now + RETRY_MS } else { end };
+            let end = self.life.next_ms(now);
             let next = next.min(self.lease.next_ms()).min(end).min(self.recovery.next_ms(now));
             tokio::select! {
                 event = self.network.next() => self.take(event),
@@ -293,7 +274,10 @@ impl Driver {
                         self.replica.answered(id, result);
                         Vec::new()
                     }
-                    Request::Leave => self.leave(),
+                    Request::Leave => {
+                        self.life.leave(now);
+                        Vec::new()
+                    }
                     Request::Failover => self.lease.switch_over(now),
                     Request::Inquiries(epoch, inquiries) => self.take_inquiries(epoch, inquiries),
                     Request::Rebalance(force) => {
@@ -360,7 +344,7 @@ impl Driver {
             0 => self.monitor.answered(now, from),
             _ => self.monitor.granted(now, from, &origin.address),
         }
-        if self.seal.is_some() {
+        if self.life.is_sealed() {
             return Vec::new();
         }
         self.lease.set_wanted(origin.wants_file);
@@ -370,8 +354,7 @@ impl Driver {
         if is_new {
             actions.extend(self.lease.news(now, 0));
         }
-        let is_draining = self.departure.as_ref().is_some_and(|it| !it.is_finished());
-        if is_draining
+        if self.life.is_handing_over()
             && was_member
             && self.lease.cluster_table().member(self.cluster.id).is_none()
             && self.lease.cluster_table().successor(self.cluster.id, epoch).is_none()
@@ -405,21 +388,26 @@ impl Driver {
 
     fn execute_order(&mut self, order: Order) {
         let now = now_ms();
-        let actions = match order {
-            Order::Linked(epoch) => self.lease.linked(now, epoch),
-            Order::Leave(_) if self.cluster.is_ending.load(Relaxed) => self.end(now),
-            Order::Leave(id) if id == self.cluster.id => self.leave(),
+        match order {
+            Order::Linked(epoch) => {
+                let actions = self.lease.linked(now, epoch);
+                self.act(actions);
+            }
+            Order::Leave(_) if self.cluster.is_ending.load(Relaxed) => {
+                let facts = self.facts(0);
+                self.life.stop(&facts);
+            }
+            Order::Leave(id) if id == self.cluster.id => self.life.leave(now),
             // An import only has to wake this loop. The other orders are for coordinators.
-            Order::Leave(_) | Order::Import | Order::Rebalance(_) | Order::Voters(_) => Vec::new(),
-        };
-        self.act(actions);
+            Order::Leave(_) | Order::Import | Order::Rebalance(_) | Order::Voters(_) => {}
+        }
     }
 
     fn act(&mut self, actions: Vec<NodeAction>) {
         for action in actions {
             match action {
                 // An earlier action has sealed the node.
-                _ if self.seal.is_some() && !matches!(action, NodeAction::Send(_)) => {}
+                _ if self.life.is_sealed() && !matches!(action, NodeAction::Send(_)) => {}
                 NodeAction::Send(mut heartbeat) => {
                     if self.parking.is_loading() {
                         // The authority waits for this node until it confirms the table.
@@ -453,7 +441,7 @@ impl Driver {
                 }
                 // It began to leave just as its slots were parked.
                 NodeAction::Left if self.lease.cluster_table().is_parked() => {}
-                NodeAction::Left => self.finish_departure(now_ms()),
+                NodeAction::Left => self.life.release(now_ms()),
             }
         }
     }
@@ -468,21 +456,18 @@ impl Driver {
     /// Executes the steps that need not wait, and updates everything that depends on them.
     fn advance(&mut self) {
         let now = now_ms();
-        // Other nodes could not take over slots while this process was paused, so that time does not count.
         let gap = now.saturating_sub(std::mem::replace(&mut self.last_ms, now));
         self.announce_intent(now);
         let actions = self.advance_colocation(now);
         self.act(actions);
-        self.advance_switchover(now);
-        self.check_departure(now, gap);
-        if let Some((stop, _)) = self.due_seal {
-            self.begin_seal(stop);
-        }
-        if self.seal.is_some() {
-            self.advance_seal(now);
+        self.advance_life(gap);
+        if self.life.is_sealed() {
+            if let (None, Some(Step::Publish(fence))) = (&self.publishing, self.steps.front()) {
+                self.publish(fence.clone());
+            }
             return self.hide();
         }
-        self.advance_parking();
+        self.parking.advance(self.lease.cluster_table());
         self.advance_pairing();
         if self.parking.is_loading() || self.pairing.is_taking_over(&self.server) {
             return self.hide();
@@ -511,10 +496,9 @@ impl Driver {
                 Step::Replicate if self.pairing.replicate(&self.server) => break,
                 Step::Replicate => {}
                 // The final snapshot will have the keys.
-                Step::HandOver(_) if self.due_seal.is_some() => break,
+                Step::HandOver(_) if self.life.is_committing() => break,
                 // The keys have been counted as lost.
-                Step::Copy(_) | Step::HandOver(_)
-                    if self.departure.as_ref().is_some_and(Departure::is_finished) => {}
+                Step::Copy(_) | Step::HandOver(_) if self.life.has_given_up() => {}
                 Step::Copy(moves) => self.copier.set_moves(moves, self.lease.cluster_table()),
                 Step::HandOver(taken) if self.parking.is_for(taken) => {
                     self.dirty = self.dirty.without(&self.parking.keep(taken));
@@ -705,7 +689,7 @@ impl Driver {
             let now = now_ms();
             let change = self.monitor.check_as_node(now, fences.current().until_ms());
             // A node that has sealed says so itself.
-            let change = change.filter(|_| self.seal.is_none());
+            let change = change.filter(|_| !self.life.is_sealed());
             self.lapse.check(now, change.as_ref(), &self.server);
             self.network.set_missing(self.monitor.service().lacks_authority());
             self.monitor.set_join_failures(self.network.join_failures());

@@ -90,7 +90,13 @@ pub(super) fn publish_versions(cluster: &ClusterHandle, spoken: NegotiatedVersio
 /// Returns the settings of this node that coordinators check.
 pub(super) fn profile(server: &Server, store: &Store, transfers: Transfers) -> Profile {
     let is_loopback = server.addr().is_some_and(|addr| addr.ip().is_loopback());
+    let used_bytes = store.budget.used() as u64;
     Profile {
+        used_bytes,
+        free_bytes: match store.budget.limit() {
+            0 => u64::MAX,
+            limit => limit.saturating_sub(used_bytes),
+        },
         policy: store.budget.policy().name().to_owned(),
         has_password: server.has_password(),
         is_protected: is_loopback || server.config.is_yes(Setting::ProtectedMode),

@@ -92,6 +92,8 @@ pub(super) struct Figures {
     pub(super) streams: Option<(u64, u64)>,
     /// Set by nodes.
     pub(super) fills: Option<FillStats>,
+    /// Set by nodes of a cluster.
+    pub(super) evicted_by_moves: Option<u64>,
 }
 
 /// Writes a report as metrics.
@@ -170,6 +172,10 @@ impl Figures {
             out.one(("larder_standby_streams", None, help), counter(begun));
             let help = "Those that broke, or whose standby was too slow";
             out.one(("larder_standby_stalls", None, help), counter(stalled));
+        }
+        if let Some(keys) = self.evicted_by_moves {
+            let help = "Keys that were evicted to make room for those of slots that moved here";
+            out.one(("larder_migration_evicted_keys", None, help), counter(keys));
         }
         let of_node = self.has_keys.then_some(report.cache.lost_in_moves);
         if let Some(keys) = of_node.or(self.table.map(|table| table.lost_keys)) {

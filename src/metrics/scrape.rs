@@ -32,6 +32,7 @@ pub(super) fn figures(
         streams: Some(member.replication.status())
             .filter(|own| own.streams > 0)
             .map(|own| (own.streams, own.stalls)),
+        evicted_by_moves: member.member().map(|cluster| cluster.imports.evicted()),
         fills: member.store.as_ref().map(|store| store.fills.stats()),
         saves: member.saves.directory().map(|_| member.saves.status()),
         log: member.log.outflow().map(|_| member.log.status()),

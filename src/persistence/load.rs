@@ -64,6 +64,7 @@ pub(crate) fn load(
     let limit = store.budget.limit();
     // What a full node held must load under the same limit, even if it takes a few bytes more this time.
     if summary.used_memory <= limit || (1..=limit).contains(&summary.maxmemory) {
+        store.budget.begin_grace();
         store.budget.configure(0, store.budget.policy());
     }
     let needed = format_size(summary.used_memory.div_ceil(1 << 20).saturating_mul(1 << 20));

@@ -10,6 +10,7 @@ use crate::logging::{self, say};
 use crate::net::StdStream;
 use crate::persistence;
 use crate::server::{Running, Server};
+use crate::state::Phase;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ use tokio::time::sleep;
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// After this long, a process says what it waits for, or goes on without what it can spare.
 const PATIENCE: Duration = Duration::from_secs(5);
+const PROTECTION_INTERVAL: Duration = Duration::from_millis(100);
 const REMINDER: Duration = Duration::from_secs(30);
 /// The pause between two attempts to write to a disk that was full at the start.
 const DISK_RETRY: Duration = Duration::from_millis(500);
@@ -32,7 +34,10 @@ pub(super) async fn announce(plan: &Plan, running: &Running) {
     let main = &running.server;
     if let Some(cluster) = main.cluster_handle() {
         match plan.preset {
-            Preset::Server => loaded(running, cluster).await,
+            Preset::Server => {
+                loaded(running, cluster).await;
+                hold_rolling_update(main, cluster);
+            }
             Preset::Up => formed(running, cluster).await,
             Preset::Node | Preset::Coordinator => {}
         }
@@ -65,13 +70,38 @@ pub(super) async fn announce(plan: &Plan, running: &Running) {
     logging::unhush();
 }
 
+/// Makes `/healthz` fail until the next server may be stopped, if the cluster serves all slots without this server.
+/// After a start of the whole cluster, that wait would only keep clients from keys that are served.
+fn hold_rolling_update(server: &Server, cluster: &Arc<ClusterHandle>) {
+    let (process, cluster) = (server.process.clone(), cluster.clone());
+    let nodes = process.node_ids();
+    if server.phase() != Phase::Loading
+        || !cluster.waits.lock().is_empty()
+        || nodes.iter().any(|&id| cluster.cluster_view().table.has_slots(id))
+    {
+        return;
+    }
+    let is_held = move || {
+        let why = cluster.why_unprotected(&nodes);
+        process.why_unprotected.lock().clone_from(&why);
+        why.is_some()
+    };
+    if is_held() {
+        tokio::spawn(async move {
+            while is_held() {
+                sleep(PROTECTION_INTERVAL).await;
+            }
+        });
+    }
+}
+
 fn routes_all_slots(cluster: &ClusterHandle) -> bool {
     let routes = cluster.routes.borrow().clone();
     (0..SLOTS as u16).all(|slot| matches!(routes.owner(slot), Owner::Node(_)))
 }
 
 /// Waits until a server serves all slots, with the keys of the Redis that it replaces.
-async fn loaded(coordinator: &Running, cluster: &ClusterHandle) {
+async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>) {
     let (server, nodes) = (&coordinator.server, coordinator.server.process.nodes());
     let mut remind_at = Instant::now() + PATIENCE;
     let mut partial_since = Instant::now();
@@ -84,6 +114,7 @@ async fn loaded(coordinator: &Running, cluster: &ClusterHandle) {
             partial_since = Instant::now();
         } else if partial_since.elapsed() >= PATIENCE {
             // The missing slots may wait for a machine that is down. Clients must get the other keys meanwhile.
+            hold_rolling_update(server, cluster);
             server.process.end_loading();
         }
         let why = cluster.waits.lock().first().cloned().unwrap_or(report.problem);

@@ -11,11 +11,11 @@ mod line;
 pub(crate) use backlog::Retained;
 
 use super::pace::Pace;
-use crate::cluster::{Member, now_ms};
+use crate::cluster::Member;
 use crate::journal::{Reader, frame};
 use crate::slot::SlotSet;
 use crate::state::Server;
-use crate::state::durability::replication::{Keeper, Kind, Outflow, Phase, Verdict};
+use crate::state::durability::replication::{Keeper, Kind, Outflow, Phase, Verdict, next_position};
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
 use anyhow::{Context, Result, bail};
@@ -276,10 +276,10 @@ impl Task {
     /// Sends what has changed, and waits until it is applied.
     async fn send_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
-        let ((round, mut notes), time) =
-            backlog.journal.cut(|| self.outflow.cut().map(|cut| (cut, now_ms())))?;
+        let ((round, mut notes), position) =
+            backlog.journal.cut(|| self.outflow.cut().map(|cut| (cut, next_position())))?;
         if self.outflow.rounds.changed() >= round && self.server.replication.has_tenures() {
-            frame::note(&mut notes, Kind::Position as u8, &time.to_le_bytes());
+            frame::note(&mut notes, Kind::Position as u8, &position.to_le_bytes());
         }
         let end = |out: &mut Vec<u8>| {
             out.extend(notes);

@@ -4,6 +4,7 @@ use super::durability::saves::AtStop;
 use super::process::Process;
 use super::{Role, Server};
 use crate::cluster::{ClusterHandle, MemberState, NodeId, stop};
+use crate::config::Setting;
 use crate::durable::deferred;
 use crate::resp::Error;
 use std::sync::Arc;
@@ -29,6 +30,18 @@ impl Process<Server> {
 
     pub(crate) fn nodes(&self) -> Vec<Arc<Server>> {
         self.members().into_iter().filter(|member| member.role == Role::Node).collect()
+    }
+
+    pub(crate) fn node_ids(&self) -> Vec<NodeId> {
+        self.nodes().iter().filter_map(|node| Some(node.member()?.id)).collect()
+    }
+
+    /// Returns whether this is a server that is meant to keep its keys. Such a server is expected back after a stop, so
+    /// it remains a voter, and lets no key be evicted.
+    pub(crate) fn has_log_or_standby(&self) -> bool {
+        let nodes = self.nodes();
+        self.is_server()
+            && (nodes.len() > 1 || nodes.iter().any(|node| node.config.is_yes(Setting::Appendonly)))
     }
 
     pub(crate) fn has_member(&self, id: NodeId) -> bool {

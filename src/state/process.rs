@@ -21,6 +21,8 @@ pub(crate) struct Process<M> {
     pub(crate) home: OnceLock<ClusterId>,
     /// Locked while settings change, so that concurrent changes reach all members in the same order.
     pub(crate) configuring: Mutex<()>,
+    /// Why `/healthz` still holds a rolling update back after the start of a server.
+    pub(crate) why_unprotected: Mutex<Option<String>>,
     is_alone: AtomicBool,
     pub(super) is_loading: AtomicBool,
     /// A lone server has been told to save and stop.
@@ -36,6 +38,7 @@ impl<M> Process<M> {
             sentinel: OnceLock::new(),
             home: OnceLock::new(),
             configuring: Mutex::default(),
+            why_unprotected: Mutex::default(),
             is_alone: AtomicBool::new(false),
             is_loading: AtomicBool::new(is_server),
             is_closing: AtomicBool::new(false),

@@ -43,6 +43,8 @@ pub struct Budget {
     /// In milliseconds since 1970.
     paused_until: AtomicU64,
     keeps_all: AtomicBool,
+    /// The limit at [`Budget::begin_grace`]; 0 outside a grace period.
+    grace_limit: AtomicU64,
     /// How far keys expire in the background.
     pub(crate) horizon: Horizon,
 }
@@ -67,6 +69,7 @@ impl Budget {
             decay_minutes: AtomicU32::new(1),
             paused_until: AtomicU64::new(0),
             keeps_all: AtomicBool::new(false),
+            grace_limit: AtomicU64::new(0),
             horizon: Horizon::new(),
         };
         budget.configure(limit, policy);
@@ -78,6 +81,9 @@ impl Budget {
         let before = self.limit.swap(limit, Relaxed);
         let old = self.policy.swap(policy as u8, Relaxed);
         if (before, old) != (limit, policy as u8) {
+            if before != 0 && limit != 0 {
+                self.end_grace();
+            }
             self.held_back.store(0, Relaxed);
             self.reserve.fetch_min(limit / RESERVE_PART, Relaxed);
         }
@@ -166,6 +172,22 @@ impl Budget {
 
     pub(super) fn keeps_all(&self) -> bool {
         self.keeps_all.load(Relaxed)
+    }
+
+    /// Suspends eviction in the background until a write needs room, or the limit changes. The keys of a full node may
+    /// take a little more memory in another process, and a restart or a failover alone must cost none of them.
+    pub(crate) fn begin_grace(&self) {
+        self.grace_limit.store(self.limit(), Relaxed);
+    }
+
+    pub(super) fn end_grace(&self) {
+        if self.grace_limit.load(Relaxed) != 0 {
+            self.grace_limit.store(0, Relaxed);
+        }
+    }
+
+    pub(super) fn has_grace(&self) -> bool {
+        self.grace_limit.load(Relaxed) == self.limit()
     }
 
     pub(super) fn samples(&self) -> usize {

@@ -63,6 +63,10 @@ pub struct Keyspace<'a> {
     pub has_skipped: bool,
     /// Writes belong to an operation that must complete: they are not refused for lack of memory.
     pub admits_all: bool,
+    /// Writes that do not fit are refused, whatever the policy.
+    pub(crate) forbids_eviction: bool,
+    /// The keys that were evicted to make room for writes.
+    pub(crate) evicted: u64,
     /// Writes do not remove expired fields first, as records of the journal do that.
     pub(crate) keeps_expired_fields: bool,
     /// Commands publish no events: they stand in for another one.
@@ -97,6 +101,8 @@ impl<'a> Keyspace<'a> {
             only_key: None,
             garbage: Vec::new(),
             has_skipped: false,
+            forbids_eviction: false,
+            evicted: 0,
             admits_all: false,
             keeps_expired_fields: false,
             is_muted: false,

@@ -42,7 +42,8 @@ impl Store {
             self.confirm_big_keys(now);
         }
         let is_compressing = self.compression.tick(&self.budget);
-        if policy != Policy::NoEviction && !is_paused && !is_compressing {
+        if policy != Policy::NoEviction && !is_paused && !is_compressing && !self.budget.has_grace()
+        {
             // Evict evenly from all shards, so that none loses keys that are newer than those of others.
             for _ in 0..EVICTED_PER_TICK {
                 if self.budget.overrun() == 0 || self.lock_none(0, now).evict_from(u32::MAX, 0) == 0

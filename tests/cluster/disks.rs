@@ -56,12 +56,13 @@ fn a_leader_with_a_full_disk_costs_no_write() {
 }
 
 /// Returns a program that starts members with `slow_sync.c`.
-fn slow_program(home: &Home) -> String {
-    let [library, flag, program] = ["slow_sync.so", "slow", "larder"].map(|name| home.path(name));
+pub fn slow_program(directory: &std::path::Path, larder: &str) -> String {
+    let [library, flag, program] =
+        ["slow_sync.so", "slow", "larder"].map(|name| directory.join(name).display().to_string());
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/slow_sync.c");
     let built = Command::new("cc").args(["-shared", "-fPIC", "-o", &library, source]).output();
     assert!(built.as_ref().unwrap().status.success(), "{built:?}");
-    let line = format!("LD_PRELOAD={library} TEST_SLOW_SYNC={flag} exec {} \"$@\"", home.program);
+    let line = format!("LD_PRELOAD={library} TEST_SLOW_SYNC={flag} exec {larder} \"$@\"");
     std::fs::write(&program, format!("#!/bin/sh\n{line}\n")).unwrap();
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
     program
@@ -70,7 +71,7 @@ fn slow_program(home: &Home) -> String {
 #[test]
 fn slow_disks_stop_only_changes() {
     let mut home = Home::new();
-    let slow = slow_program(&home);
+    let slow = slow_program(home.path("").as_ref(), &home.program);
     let usual = std::mem::replace(&mut home.program, slow);
     let mut coordinators = vec![home.coordinator(&[], &[])];
     let join = coordinators[0].control.clone();

@@ -170,6 +170,8 @@ fn each_kind_raises_its_alert() {
         ("clock_skew", "LarderClocksDiffer"),
         ("no_standby", "LarderNoStandby"),
         ("slots_wait", "LarderSlotsWait"),
+        ("disk_nearly_full", "LarderDiskNearlyFull"),
+        ("disk_failing", "LarderDiskFailing"),
         ("same_zone", "LarderStandbyInSameZone"),
     ];
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::JoinHandle;
 
 /// A client at each machine that writes ever new keys.
-struct Writers {
+pub(super) struct Writers {
     is_over: Arc<AtomicBool>,
     count: Arc<AtomicUsize>,
     threads: Vec<JoinHandle<Vec<String>>>,
 }
 
 impl Writers {
-    fn start(site: &Site) -> Writers {
+    pub(super) fn start(site: &Site) -> Writers {
         let (is_over, count) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
         let start = |machine| {
             let (addr, is_over, count) = (site.addr(machine), is_over.clone(), count.clone());
@@ -40,12 +40,12 @@ impl Writers {
         Writers { threads: (1..=3).map(start).collect(), is_over, count }
     }
 
-    fn wait_progress(&self) {
+    pub(super) fn wait_progress(&self) {
         let aim = self.count.load(Relaxed) + 200;
         wait_for("writes", LIMIT, || self.count.load(Relaxed) > aim);
     }
 
-    fn check(mut self, server: &Server) {
+    pub(super) fn check(mut self, server: &Server) {
         self.is_over.store(true, Relaxed);
         let keys: Vec<_> = self.threads.drain(..).flat_map(|it| it.join().unwrap()).collect();
         assert_eq!(

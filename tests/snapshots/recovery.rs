@@ -196,7 +196,7 @@ fn a_log_is_awaited_until_the_operator_chooses_the_standby_that_was_dropped() {
         }
         await_status(
             &cluster,
-            "may return with its log. They wait without limit. To go on now with the copy at",
+            "may return with its files. They wait without limit. To go on now with the copy at",
         );
         has(
             &said(

@@ -1,6 +1,7 @@
 //! Determines which process of a member the table names: a restarted one is admitted empty, or with its snapshot.
 
 use super::super::table::{ClusterTable, NodeId};
+use super::copies::Rank;
 use super::patience::Fate;
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::tenures::Tenure;
@@ -63,12 +64,19 @@ impl<T: TableAuthority> Authority<T> {
                     continue;
                 }
                 // Admitted, it could not be killed without loss, so that waits until it can serve.
-                (Fate::Loaded, Some(brought)) if now_ms >= peer.grant_from_ms => brought.basis,
+                (Fate::Loaded, Some(brought))
+                    if now_ms >= peer.grant_from_ms && self.rank(peer, now_ms) == Rank::Best =>
+                {
+                    brought.basis
+                }
                 (Fate::Gone, _) if !self.has_other_copy(member.id, now_ms) => 0,
                 _ => continue,
             };
             let next = next.get_or_insert_with(|| self.next_table());
             next.begin_tenure(number, peer.process(), heir_of);
+            if let Some(file) = peer.file().filter(|_| heir_of > 0) {
+                next.note_gap(number, file, true);
+            }
             if self.is_restarted(member.id) && table.stream(number).is_some() {
                 next.set_stream(number, None);
             }

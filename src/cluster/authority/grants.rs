@@ -55,6 +55,8 @@ impl<T: TableAuthority> Authority<T> {
             }
         };
         let is_node = peer.is_node() && !is_unadmitted && !peer.is_sealed();
+        // Without a table, a node neither loads its file nor sets it aside.
+        let is_deferred = is_unadmitted && self.defers_load(peer, now_ms);
         let could_take = self.could_take(peer);
         if is_unadmitted && !table.has_tenures() {
             return;
@@ -77,7 +79,8 @@ impl<T: TableAuthority> Authority<T> {
             sent_ms: heartbeat.sent_ms,
             lease_ms: if is_node { LEASE_MS } else { 0 },
             epoch: table.epoch,
-            update: (base != table.epoch || !self.rules.floor).then(|| table.update_since(base)),
+            update: (!is_deferred && (base != table.epoch || !self.rules.floor))
+                .then(|| table.update_since(base)),
             down: if is_node && !table.has_tenures() { Vec::new() } else { self.down.clone() },
             left: may_go,
             moves: if is_node { self.moves.of(table, id) } else { Vec::new() },

@@ -1,5 +1,8 @@
 //! Chooses a standby for each owner: a pure function of where they run.
 
+use crate::cluster::failover::pairs::{Disk, Report};
+use crate::cluster::table::Member;
+
 /// The costs of a choice. Each outweighs those before it.
 const SAME_ZONE: u32 = 1;
 const SAME_HOST: u32 = 3;
@@ -10,28 +13,40 @@ const TOLERANCE: u64 = 32;
 
 /// An owner or a standby.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Site {
-    pub(super) host: String,
+pub(in crate::cluster) struct Site {
+    pub(in crate::cluster) host: String,
     /// Its `larder server`, if any.
-    pub(super) machine: String,
-    pub(super) zone: String,
-    pub(super) capacity: u64,
-    /// Streams to it keep failing.
-    pub(super) is_failing: bool,
+    pub(in crate::cluster) machine: String,
+    pub(in crate::cluster) zone: String,
+    pub(in crate::cluster) capacity: u64,
+    /// Its disk fails, or streams to it keep failing.
+    pub(in crate::cluster) is_failing: bool,
+}
+
+impl Site {
+    pub(in crate::cluster) fn of(node: &Member, report: &Report) -> Self {
+        Site {
+            host: node.host_and_port().0.to_ascii_lowercase(),
+            machine: report.machine.clone(),
+            zone: report.zone.clone(),
+            capacity: node.capacity,
+            is_failing: report.disk == Disk::Failing,
+        }
+    }
 }
 
 /// The nodes to pair.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Market {
-    pub(super) owners: Vec<Site>,
-    pub(super) standbys: Vec<Site>,
+pub(in crate::cluster) struct Market {
+    pub(in crate::cluster) owners: Vec<Site>,
+    pub(in crate::cluster) standbys: Vec<Site>,
     /// The index of each owner's standby.
-    pub(super) current: Vec<Option<usize>>,
+    pub(in crate::cluster) current: Vec<Option<usize>>,
 }
 
 impl Market {
     /// Returns the standby that each owner should have. A pair is broken up only for a better result.
-    pub(super) fn matched(&self) -> Vec<Option<usize>> {
+    pub(in crate::cluster) fn matched(&self) -> Vec<Option<usize>> {
         let mut chosen = self.current.clone();
         for may_take in [false, true] {
             while (0..chosen.len()).filter(|&at| self.improve(&mut chosen, at, may_take)).count()

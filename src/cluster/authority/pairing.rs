@@ -176,13 +176,8 @@ impl<T: TableAuthority> Authority<T> {
 }
 
 fn site(peer: &Peer) -> Site {
-    Site {
-        host: peer.member().host_and_port().0.to_ascii_lowercase(),
-        machine: peer.machine().unwrap_or_default().to_owned(),
-        zone: peer.report.as_ref().map(|report| report.zone.clone()).unwrap_or_default(),
-        capacity: peer.heartbeat.capacity,
-        is_failing: peer.failed_fills >= FAILURES_MAX,
-    }
+    let site = Site::of(&peer.member(), peer.report.as_ref().unwrap_or(&Report::default()));
+    Site { is_failing: site.is_failing || peer.failed_fills >= FAILURES_MAX, ..site }
 }
 
 pub(super) fn new_stream(epoch: Epoch, owner: &Peer, standby: &Peer) -> Stream {

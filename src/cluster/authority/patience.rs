@@ -2,6 +2,7 @@
 
 use super::super::rules::{LEASE_MS, PROBE_AFTER_MS, SILENT_MS};
 use super::super::table::{Member, NodeId};
+use super::copies::Rank;
 use super::peer::Absence;
 use super::{Action, Authority, Peer, TableAuthority};
 use crate::cluster::failover::pairs::Stream;
@@ -15,6 +16,8 @@ pub(super) struct Patience {
     /// `cluster-node-timeout` and `resume-timeout`.
     pub(super) silent_ms: u64,
     pub(super) resume_ms: u64,
+    /// A node that has stopped with its keys is awaited without limit, even if it has no log.
+    awaits_saves: bool,
     clock_ms: u64,
     /// When the clock last advanced.
     advanced_ms: Option<u64>,
@@ -25,7 +28,14 @@ pub(super) struct Patience {
 impl Default for Patience {
     fn default() -> Self {
         let (silent_ms, resume_ms) = (u64::MAX, u64::MAX);
-        Patience { silent_ms, resume_ms, clock_ms: 0, advanced_ms: None, returned_ms: 0 }
+        Patience {
+            silent_ms,
+            resume_ms,
+            awaits_saves: false,
+            clock_ms: 0,
+            advanced_ms: None,
+            returned_ms: 0,
+        }
     }
 }
 
@@ -74,6 +84,10 @@ impl<T: TableAuthority> Authority<T> {
     /// Sets `cluster-node-timeout` and `resume-timeout`.
     pub(crate) fn set_timeouts(&mut self, silent_ms: u64, resume_ms: u64) {
         (self.patience.silent_ms, self.patience.resume_ms) = (silent_ms, resume_ms);
+    }
+
+    pub(crate) fn set_awaits_saves(&mut self, awaits_saves: bool) {
+        self.patience.awaits_saves = awaits_saves;
     }
 
     pub(super) fn owner_fate(&self, id: NodeId, now_ms: u64) -> Fate {
@@ -126,7 +140,22 @@ impl<T: TableAuthority> Authority<T> {
         // Its id is in its directory, so a new node in its place lacks the log.
         let is_replaced = self.displacers(peer).any(|other| self.is_new(other));
         let logs = (logs || peer.logs()) && self.rules.logs && !is_replaced;
-        let resume_ms = if logs { u64::MAX } else { resume_ms };
+        // After a stop, the other node of its pair has an exact file. If that node is back without one, both have crashed.
+        let may_have_stopped = || {
+            let mut pairs = self
+                .decider
+                .cluster_table()
+                .streams()
+                .filter(|(_, it)| it.is_in_sync)
+                .map(|(owner, it)| [owner.id, it.standby.id]);
+            let is_back =
+                |other| other != id && self.up(other, now_ms).is_some_and(|it| it.report.is_some());
+            saves && !pairs.any(|pair| pair.contains(&id) && pair.into_iter().any(is_back))
+        };
+        let is_awaited = self.patience.awaits_saves
+            && !is_replaced
+            && leaves_file.unwrap_or_else(may_have_stopped);
+        let resume_ms = if logs || is_awaited { u64::MAX } else { resume_ms };
         let may_have_saved = leaves_file.unwrap_or(saves)
             || saves && (has_ended && !is_sudden || self.recovery == Recovery::Latest)
             || logs;
@@ -159,6 +188,7 @@ impl<T: TableAuthority> Authority<T> {
         peer.report.as_ref().is_some_and(|report| report.provenance.is_none())
             && table.tenure_of(id).is_none_or(|tenure| tenure.heir_of == 0)
             && table.stream_to(id).is_none()
+            || peer.report.as_ref().is_some_and(|report| report.is_fresh)
     }
 
     /// Returns the other nodes that have been heard at the address of one since.
@@ -256,6 +286,20 @@ impl<T: TableAuthority> Authority<T> {
         let wait = |(number, slots): (u16, u16)| {
             let member = table.members.get(&number)?;
             let standby = table.stream(number).filter(|it| it.is_in_sync);
+            let pair =
+                standby.into_iter().flat_map(|it| [[member, &it.standby], [&it.standby, member]]);
+            for [here, away] in pair {
+                let peer = self.up(here.id, now_ms).filter(|it| self.brings_exact_snapshot(it));
+                if let Some(Rank::Undecided(ms)) = peer.map(|it| self.rank(it, now_ms)) {
+                    let text = format!(
+                        "{slots} slots wait for the node at {}, whose log may be longer. In {} s they go on with the log at {}",
+                        away.address,
+                        ms.div_ceil(1000),
+                        here.address
+                    );
+                    return Some((member.id, text));
+                }
+            }
             let standby = standby.map(|it| (&it.standby.address, self.standby_fate(it, now_ms)));
             let owner = (&member.address, self.owner_fate(member.id, now_ms));
             let mut awaited: Vec<_> =
@@ -306,7 +350,7 @@ fn describe(
         let state = match fate {
             Fate::Saving => "is saving its keys",
             Fate::Loading => "is loading its keys",
-            Fate::Stopped(FOREVER_MS..) => "may return with its log",
+            Fate::Stopped(FOREVER_MS..) => "may return with its files",
             Fate::Stopped(_) => "may return with its snapshot",
             _ => "is silent",
         };

@@ -3,6 +3,7 @@
 use super::super::rules::{HEARTBEAT_MS, SILENT_MS};
 use super::super::table::{Member, NodeId};
 use crate::cluster::failover::pairs::{Report, Stream};
+use crate::cluster::failover::tenures::Provenance;
 use crate::cluster::migration::transfers::Transfers;
 use crate::cluster::protocol::message::{Heartbeat, Role};
 
@@ -164,6 +165,16 @@ impl Peer {
 
     pub(super) fn logs(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.logs)
+    }
+
+    /// Returns the file that it has begun with, until it is admitted or gives the file up.
+    pub(super) fn file(&self) -> Option<&Provenance> {
+        self.report.as_ref()?.provenance.as_ref()
+    }
+
+    /// Returns since when it has been heard without a break.
+    pub(super) fn back_ms(&self) -> u64 {
+        self.returned_ms.unwrap_or(self.changed_ms)
     }
 
     /// Returns its process, for a tenure.

@@ -5,7 +5,6 @@ use super::super::table::{Member, NodeId};
 use super::patience::Fate;
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::tenures::Provenance;
-use crate::cluster::table::annex::Gap;
 use crate::config::Recovery;
 
 /// A copy that a running node has.
@@ -58,7 +57,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Returns what has become of an owner, and of its standby in sync.
-    fn fates(&self, id: NodeId, now_ms: u64) -> [Fate; 2] {
+    pub(super) fn fates(&self, id: NodeId, now_ms: u64) -> [Fate; 2] {
         let stream = self.decider.cluster_table().stream_from(id).filter(|it| it.is_in_sync);
         [self.owner_fate(id, now_ms), stream.map_or(Fate::Gone, |it| self.standby_fate(it, now_ms))]
     }
@@ -81,8 +80,7 @@ impl<T: TableAuthority> Authority<T> {
         }
         // A log is as good as the other one, unless that has been synced more often.
         let most_ms = if copy.is_log() { self.patience.silent_ms } else { self.patience.resume_ms };
-        let since_ms = peer.returned_ms.unwrap_or(peer.changed_ms);
-        away_ms.min(since_ms.saturating_add(most_ms).saturating_sub(now_ms))
+        away_ms.min(peer.back_ms().saturating_add(most_ms).saturating_sub(now_ms))
     }
 
     /// Proposes a table if members are to go on with such copies. Returns whether it has.
@@ -115,9 +113,8 @@ impl<T: TableAuthority> Authority<T> {
                 self.swap_roles(next, owner, &heir);
                 lost.push(owner.id);
             }
-            let earlier = offer.copy.gap.map_or(0, |gap| gap.until);
-            let gap = Gap { after: offer.copy.position, until: next.epoch, earlier };
-            next.begin_tenure(number, offer.peer.process(), offer.copy.basis).gap = Some(gap);
+            next.begin_tenure(number, offer.peer.process(), offer.copy.basis);
+            next.note_gap(number, offer.copy, false);
         }
         let Some(next) = next else { return false };
         self.patience.note_return();

@@ -3,6 +3,7 @@
 
 use super::super::table::NodeId;
 use super::{Authority, Peer, TableAuthority};
+use crate::cluster::failover::pairs::Disk;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -87,6 +88,29 @@ impl<T: TableAuthority> Authority<T> {
         })
     }
 
+    /// Returns the state of a node's disk. The two nodes of a server share one, and the busier node notices first.
+    fn disk(&self, id: NodeId) -> Disk {
+        let machine = self.peers.get(&id).and_then(Peer::machine);
+        let sharing = self.peers.values().filter(|it| {
+            it.heartbeat.id == id
+                || machine.is_some() && it.machine() == machine && self.is_staying(it)
+        });
+        sharing.filter_map(|it| Some(it.report.as_ref()?.disk)).max().unwrap_or_default()
+    }
+
+    /// Returns the owners whose disks fail, and whose standbys could accept the writes that they refuse.
+    pub(crate) fn failing_owners(&self) -> Vec<NodeId> {
+        let streams = self.decider.cluster_table().streams();
+        let due = streams.filter(|(owner, stream)| {
+            stream.is_in_sync
+                && !stream.is_switching
+                && self.disk(owner.id) == Disk::Failing
+                && self.disk(stream.standby.id) != Disk::Failing
+                && self.peers.get(&stream.standby.id).is_some_and(|it| self.is_staying(it))
+        });
+        due.map(|(owner, _)| owner.id).collect()
+    }
+
     /// Returns an owner that should switch over, so that the owners are spread more evenly. It waits until all is calm.
     pub(crate) fn due_switchover(&self, now_ms: u64) -> Option<NodeId> {
         let (table, machines) = (self.decider.cluster_table(), self.whole_machines());
@@ -102,10 +126,12 @@ impl<T: TableAuthority> Authority<T> {
         }
         let machine = |id| {
             let peer = self.peers.get(&id)?;
-            let is_steady = now_ms >= peer.returned_ms.unwrap_or(peer.changed_ms) + STEADY_MS;
+            let is_steady = now_ms >= peer.back_ms() + STEADY_MS;
             peer.machine().filter(|it| is_steady && machines.contains_key(it))
         };
-        let in_sync = table.streams().filter(|(_, stream)| stream.is_in_sync);
+        let in_sync = table
+            .streams()
+            .filter(|(_, it)| it.is_in_sync && self.disk(it.standby.id) == Disk::Good);
         let edges = in_sync.filter_map(|(owner, it)| {
             Some((owner.id, machine(owner.id)?, machine(it.standby.id)?))
         });

@@ -2,6 +2,7 @@
 
 use super::super::rules::{HEARTBEAT_MS, LAST_NODE_MS, STEP_MS};
 use super::super::table::{ClusterTable, Member, NodeId};
+use super::copies::Rank;
 use super::pairing::new_stream;
 use super::patience::Fate;
 use super::plan::free;
@@ -134,8 +135,10 @@ impl<T: TableAuthority> Authority<T> {
                 owner == Fate::Gone
                     || returned_ms.is_none_or(|at_ms| now_ms >= at_ms + HEARTBEAT_MS)
             }
-            // An owner that is back keeps its role.
-            Fate::Loaded => matches!(owner, Fate::Silent(_) | Fate::Stopped(_) | Fate::Gone),
+            Fate::Loaded => {
+                owner != Fate::Saving
+                    && standby.is_some_and(|it| self.rank(it, now_ms) == Rank::Best)
+            }
             _ => false,
         };
         (is_ready && (self.is_ended(id, now_ms) || !self.rules.outlast)).then_some(Change::Promote)
@@ -153,6 +156,7 @@ impl<T: TableAuthority> Authority<T> {
         next.promote(number, standby.member(), stream.number, is_planned);
         if next.has_tenures() {
             next.begin_tenure(number, standby.process(), stream.number);
+            standby.file().into_iter().for_each(|file| next.note_gap(number, file, true));
         }
         if let Some(former) = self.peers.get(&owner.id).filter(|_| is_planned) {
             let reverse = new_stream(next.epoch, standby, former);

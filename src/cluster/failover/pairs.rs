@@ -49,6 +49,20 @@ pub(crate) struct Report {
     /// What it has as a standby that is not in sync.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) copy: Option<Provenance>,
+    /// The process has started with a directory that had never been part of a cluster.
+    pub(crate) is_fresh: bool,
+    pub(crate) disk: Disk,
+}
+
+/// The state of a node's disk, from the best to the worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Disk {
+    #[default]
+    Good,
+    /// The next rewrite or snapshot may not fit.
+    NearlyFull,
+    /// The node refuses writes, or has just done so.
+    Failing,
 }
 
 impl Report {

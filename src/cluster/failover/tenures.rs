@@ -39,7 +39,7 @@ pub(crate) struct Provenance {
     pub(crate) source: Source,
     /// The number of the member, and the origin of its tenure. All copies of a lineage are states of the same keys.
     pub(crate) lineage: (u16, Epoch),
-    /// The epoch that began the tenure of the keys' writer, and the milliseconds of its monotonic clock.
+    /// The epoch that began the tenure of the keys' writer, and a number that rises with each state that it writes.
     pub(crate) position: (Epoch, u64),
     pub(crate) gap: Option<Gap>,
 }
@@ -78,7 +78,7 @@ impl Provenance {
 
     /// Returns whether it is a state of the same keys as another copy, and has all writes of that.
     pub(crate) fn supersedes(&self, other: &Provenance) -> bool {
-        let is_missing = |Gap { after, until, earlier }| {
+        let is_missing = |Gap { after, until, earlier, .. }| {
             other.position > after && other.position.0 < until || other.position.0 < earlier
         };
         (self.cluster, self.lineage) == (other.cluster, other.lineage)
@@ -122,7 +122,7 @@ pub(crate) fn why_void(
 impl Tenure {
     /// Returns whether it has begun with a copy that may lack writes.
     pub(crate) fn is_behind(&self) -> bool {
-        self.gap.is_some_and(|gap| gap.until == self.since)
+        self.gap.is_some_and(|gap| gap.until == self.since && !gap.is_exact)
     }
 }
 
@@ -161,11 +161,11 @@ impl ClusterTable {
         number: u16,
         (incarnation, saves, logs): (u64, bool, bool),
         heir_of: Epoch,
-    ) -> &mut Tenure {
+    ) {
         let (since, last) = (self.epoch, self.tenure_at(number).filter(|_| heir_of > 0));
         let (origin, gap) = last.map_or((since, None), |it| (it.origin, it.gap));
         let tenure = Tenure { incarnation, since, heir_of, saves, logs, origin, gap };
-        self.annex_mut().tenures.entry(number).insert_entry(tenure).into_mut()
+        self.annex_mut().tenures.insert(number, tenure);
     }
 
     /// Returns the slots between two owners, with the number of the member that had them.

@@ -3,7 +3,7 @@
 use super::super::table::{ClusterTable, Epoch, NodeId};
 use super::fence::Fence;
 use super::{Action, Identity, Lease};
-use crate::cluster::failover::pairs::{Duty, Report};
+use crate::cluster::failover::pairs::{Disk, Duty, Report};
 use crate::cluster::failover::tenures::{Provenance, Source};
 use crate::cluster::protocol::message::Grant;
 use crate::cluster::table::runs::SlotRuns;
@@ -39,6 +39,16 @@ impl Lease {
     /// Sets [`Report::machine`].
     pub(crate) fn set_machine(&mut self, machine: String) {
         self.report.machine = machine;
+    }
+
+    /// Sets [`Report::is_fresh`].
+    pub(crate) fn set_fresh(&mut self, is_fresh: bool) {
+        self.report.is_fresh = is_fresh;
+    }
+
+    pub(crate) fn set_disk(&mut self, now_ms: u64, disk: Disk) -> Vec<Action> {
+        let is_same = std::mem::replace(&mut self.report.disk, disk) == disk;
+        if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
     }
 
     /// Sets whether it keeps a log.

@@ -74,6 +74,8 @@ struct State {
     replaced: SlotSet,
     /// The number of keys that were not copied, because there was no memory for them.
     lost: u64,
+    /// The number of keys that were evicted to make room for copies.
+    evicted: u64,
     /// For each complete slot, the epoch in which its owner lost it; 0 for all others.
     complete: SlotRuns<Epoch>,
     /// What the standby knows of them.
@@ -95,6 +97,7 @@ impl Default for Imports {
             members,
             replaced,
             lost: 0,
+            evicted: 0,
             told: None,
             complete,
         }))
@@ -196,6 +199,14 @@ impl Imports {
     pub fn note_lost(&self, keys: u64) {
         let mut state = self.state();
         state.lost = state.lost.saturating_add(keys);
+    }
+
+    pub(crate) fn note_evicted(&self, keys: u64) {
+        self.state().evicted += keys;
+    }
+
+    pub(crate) fn evicted(&self) -> u64 {
+        self.state().evicted
     }
 
     /// Returns the number of keys that were lost because there was no memory for their copies.

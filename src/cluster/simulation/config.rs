@@ -34,6 +34,8 @@ pub(super) struct Config {
     pub(super) timeouts_us: (u64, u64),
     /// Whether nodes have directories for snapshots.
     pub(super) saves: bool,
+    /// Set for servers with nearly full caches: a node has memory for the keys of so many slots.
+    pub(super) room_slots: Option<usize>,
     pub(super) logs: Logs,
     pub(super) pairs: Pairs,
     pub(super) rules: Rules,
@@ -45,6 +47,8 @@ pub(super) struct Config {
     pub(super) durable: bool,
     /// Rule of the node's driver: it stops serving before it writes its final snapshot.
     pub(super) seal: bool,
+    /// Rule of the node's driver: it refuses the keys of a stopping server rather than evict others.
+    pub(super) refuse: bool,
 }
 
 impl Config {

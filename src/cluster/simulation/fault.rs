@@ -41,6 +41,10 @@ pub(super) enum Fault {
     Ambush { steps: u8, us: u64 },
     /// SIGTERM to a node with a directory for snapshots. If it `stays`, it is a stop of the cluster that is called off.
     Stop { host: usize, stays: bool },
+    /// Notes where the log of a node ends.
+    MarkLog { host: usize },
+    /// The log loses all that was synced since.
+    CutLog { host: usize },
     /// Starts another process while the old one is frozen, and ends it before that thaws.
     Usurp { host: usize, us: u64 },
     /// The end of that.
@@ -264,6 +268,8 @@ impl World {
                 }
             }
             Fault::Stop { host, stays } => self.stop(host, stays),
+            Fault::MarkLog { host } => self.disks[host].earlier = self.disks[host].last.clone(),
+            Fault::CutLog { host } => self.disks[host].last = self.disks[host].earlier.take(),
             Fault::Usurp { host, us } => {
                 if let Some(process) = self.current[host] {
                     self.freeze(process, us);

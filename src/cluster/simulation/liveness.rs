@@ -30,6 +30,8 @@ fn config() -> Config {
         level: 2,
         timeouts_us: (15 * SECOND, 60 * SECOND),
         saves: false,
+        refuse: true,
+        room_slots: None,
         logs: super::config::Logs::NONE,
         seal: true,
         pairs: super::config::Pairs::NONE,

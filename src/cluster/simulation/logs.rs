@@ -84,7 +84,8 @@ impl World {
     }
 }
 
-/// Runs a history with a power cut: while slots move, in a takeover, or when a node has been away for long.
+/// Runs a history with a power cut: while slots move, in a takeover, when a node has been away for long, or with a
+/// log that loses its end.
 fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
     let (always, plot) = (seed.is_multiple_of(2), seed / 2 % 8);
     let source = Some(if always { Source::SyncedLog } else { Source::Log });
@@ -123,6 +124,10 @@ fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
             world.plan(cuts[1], Fault::Kill { host });
         }
         6 => world.plan_mixed_faults(),
+        _ if always => {
+            world.plan(time - before, Fault::MarkLog { host });
+            world.plan(time + 1, Fault::CutLog { host });
+        }
         _ => {}
     }
     world.plan_power_cut((time, if plot % 5 == 0 { 12 } else { 5 } * SECOND), lost_machine);
@@ -170,6 +175,7 @@ fn every_rule_is_needed() {
     assert_needed("logs", 32, |config| config.rules.logs = false);
     assert_needed("newest", 15, |config| config.rules.newest = false);
     assert_needed("outdated", 11, |config| config.rules.outdated = false);
+    assert_needed("compare", 14, |config| config.rules.compare = false);
     assert_needed("sync", 0, |config| config.logs.sync = false);
     assert_needed("only a log for which replies wait is exact", 29, |config| {
         if config.logs.recovery == Recovery::Exact {

@@ -9,6 +9,7 @@ use super::stream::{Output, Replication};
 use super::world::{Event, Packet, World};
 use crate::cluster::Fence;
 use crate::cluster::failover::tenures::Provenance;
+use crate::cluster::life::Life;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -51,6 +52,10 @@ pub(super) type Copies = BTreeMap<usize, (u64, Option<usize>)>;
 
 pub(super) struct Node {
     pub(super) lease: Lease,
+    pub(super) life: Life,
+    pub(super) forbids_eviction: bool,
+    /// When it sent the last heartbeat that was answered.
+    pub(super) answered_ms: u64,
     fence: Arc<Fence>,
     pub(super) replication: Replication,
     pub(super) store: BTreeMap<usize, usize>,
@@ -88,6 +93,9 @@ impl Node {
             replication: Replication::default(),
             trap: None,
             has_left: false,
+            life: Life::default(),
+            forbids_eviction: false,
+            answered_ms: 0,
             sealed: None,
             found: None,
             old_clock_ms: None,

@@ -23,6 +23,8 @@ pub(super) fn config(seed: u64) -> Config {
         saves: false,
         logs: super::config::Logs::NONE,
         seal: true,
+        refuse: true,
+        room_slots: None,
         pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,
         recheck: true,

@@ -6,15 +6,18 @@ use super::node::Copies;
 use super::safety::from_environment;
 use super::stream::Replication;
 use super::world::{Config, Event, World};
+use crate::cluster::SLOTS;
 use crate::cluster::failover::pairs::{Duty, Heritage};
 use crate::cluster::failover::tenures::Provenance;
+use crate::cluster::life::{Command, Facts, Migration};
+use crate::cluster::status::outlook::Outlook;
 use std::collections::BTreeMap;
 
 const SECOND: u64 = 1_000_000;
 /// By then, the cluster has keys, and its standbys are in sync.
 const BEGIN: u64 = 4 * SECOND;
-/// A node that has saved and is not answered ends after this long.
-const TELL_US: u64 = 1_600_000;
+/// After a longer time without answers, the authority has not been running.
+const GAP_MAX_US: u64 = 1_600_000;
 
 /// A final snapshot, or what is synced of a log.
 #[derive(Clone)]
@@ -27,32 +30,32 @@ pub(super) struct Snapshot {
 pub(super) struct Disk {
     /// The final snapshot, and a copy of an earlier one that an operator may put back.
     pub(super) last: Option<Snapshot>,
-    earlier: Option<Snapshot>,
+    pub(super) earlier: Option<Snapshot>,
 }
 
 /// How long the authority has gone on answering other nodes since it last answered each one.
 pub(super) struct Hearing {
     clock_us: u64,
     last_us: u64,
-    /// For each host, by that clock and by the world's.
-    answered_us: Vec<(u64, u64)>,
+    /// For each host, by that clock.
+    answered_us: Vec<u64>,
 }
 
 impl Hearing {
     pub(super) fn new(hosts: usize) -> Self {
-        Hearing { clock_us: 0, last_us: 0, answered_us: vec![(0, 0); hosts] }
+        Hearing { clock_us: 0, last_us: 0, answered_us: vec![0; hosts] }
     }
 
     pub(super) fn answered(&mut self, now: u64, host: usize) {
         if host >= 2 {
             let gap_us = now - std::mem::replace(&mut self.last_us, now);
-            self.clock_us += if gap_us <= TELL_US { gap_us } else { 0 };
-            self.answered_us[host] = (self.clock_us, now);
+            self.clock_us += if gap_us <= GAP_MAX_US { gap_us } else { 0 };
+            self.answered_us[host] = self.clock_us;
         }
     }
 
     pub(super) fn waited_us(&self, host: usize) -> u64 {
-        self.clock_us - self.answered_us[host].0
+        self.clock_us - self.answered_us[host]
     }
 }
 
@@ -101,46 +104,89 @@ impl World {
         self.after(0, Event::Stopping { process, stays, deadline: self.now + us });
     }
 
-    pub(super) fn go_on_stopping(&mut self, process: usize, stays: bool, mut deadline: u64) {
-        let (host, now) = (self.processes[process].host, self.now);
-        let id = self.id(host);
-        self.with_lease(process, |lease, now_ms| lease.intend(now_ms, true, !stays));
+    fn facts(&mut self, process: usize, stays: bool, deadline: u64) -> Facts {
+        let (host, now_ms) = (self.processes[process].host, self.local_ms(process));
+        // A server may be wrong about all of this.
+        let outlook = self.config.room_slots.map(|_| Outlook {
+            keeps_majority: self.current[0].is_some(),
+            expects_standby: host == 3,
+            has_room: host != 4,
+        });
+        let is_closing = !stays && self.now >= deadline;
+        let node_timeout_ms = self.config.timeouts_us.0 / 1000;
         let node = self.node(process);
-        if node.sealed.is_none() && node.found.is_some() && node.lease.provenance().is_none() {
+        let (table, report) = (node.lease.cluster_table(), node.lease.report());
+        Facts {
+            now_ms,
+            is_ending: !stays,
+            is_closing,
+            saves: true,
+            has_file: report.provenance.is_some(),
+            has_slots: table.has_slots(node.lease.id()) || !node.copies.is_empty(),
+            has_coordinators: true,
+            answered_ms: node.answered_ms,
+            node_timeout_ms,
+            is_protected: table.is_protected(node.lease.id()),
+            migration: Migration {
+                is_out_of_room: !report.kept.is_empty(),
+                ..Migration::default()
+            },
+            outlook,
+            is_quiet: node.is_idle(),
+            ..Facts::default()
+        }
+    }
+
+    /// Executes the commands of a node's [`crate::cluster::life::Life`].
+    pub(super) fn go_on_stopping(&mut self, process: usize, stays: bool, mut deadline: u64) {
+        let host = self.processes[process].host;
+        self.with_lease(process, |lease, now_ms| lease.intend(now_ms, true, !stays));
+        let facts = self.facts(process, stays, deadline);
+        let node = self.node(process);
+        if !stays {
+            node.life.stop(&facts);
+        } else if node.life.is_sealed() {
+            node.life.call_off_cluster_stop(0);
+        } else if facts.has_file && node.lease.provenance().is_none() {
             // A snapshot that it has not loaded stays as it is.
             self.is_leaving[host] = false;
-            if !stays {
-                self.quit(process);
-            }
             return;
+        } else {
+            node.life.join_cluster_stop(facts.now_ms, 0);
         }
-        if node.sealed.is_none() && (node.has_left || now >= deadline) {
-            self.seal(process);
-            deadline = u64::MAX;
-        } else if node.sealed.is_none() && !stays {
-            self.with_lease(process, |lease, now_ms| {
-                match lease.cluster_table().is_protected(id) {
-                    true => lease.switch_over(now_ms),
-                    false => lease.leave(now_ms),
-                }
-            });
-        } else if node.sealed.is_some() && deadline == u64::MAX && node.is_idle() {
-            self.save(process);
-            deadline = now;
-        } else if node.sealed.is_some() && deadline < u64::MAX {
-            let is_told = self.hearing.answered_us[host].1 > deadline + SECOND / 10;
-            if stays {
-                return self.reopen(process);
-            } else if is_told && !self.config.faults || now >= deadline + TELL_US {
-                return self.quit(process);
+        if node.has_left {
+            node.life.release(facts.now_ms);
+        }
+        if node.life.is_over(&node.lease, &facts) {
+            return self.quit(process);
+        }
+        node.forbids_eviction = node.life.forbids_eviction(&node.lease, &facts);
+        let command = node.life.next(&node.lease, &facts);
+        command.iter().for_each(|command| self.trace(|| format!("host {host}: {command:?}")));
+        let mut pause = self.rng.u64(1000..60_000);
+        match command {
+            None => {}
+            Some(Command::AwaitStandby | Command::Commit(_) | Command::Abandon) => pause = 0,
+            Some(Command::SwitchOver) => {
+                self.with_lease(process, |lease, now_ms| lease.switch_over(now_ms))
             }
+            Some(Command::HandOver) => {
+                self.with_lease(process, |lease, now_ms| lease.leave(now_ms))
+            }
+            Some(Command::Seal) if self.config.seal => self.seal(process),
+            Some(Command::Seal) => {
+                self.seal(process);
+                self.save(process);
+                self.node(process).sealed = None;
+                return self.after(SECOND / 4, Event::Fault(Fault::Kill { host }));
+            }
+            Some(Command::Save) => {
+                self.save(process);
+                self.node(process).life.saved(facts.now_ms, true, None);
+            }
+            Some(Command::Reopen { .. }) => return self.reopen(process),
+            Some(Command::Exit(_)) => (deadline, pause) = (self.now, 0),
         }
-        if !self.config.seal && deadline == u64::MAX {
-            self.save(process);
-            self.node(process).sealed = None;
-            return self.after(SECOND / 4, Event::Fault(Fault::Kill { host }));
-        }
-        let pause = self.rng.u64(1000..60_000);
         self.after(pause, Event::Stopping { process, stays, deadline });
     }
 
@@ -203,7 +249,7 @@ impl World {
         // Slots move meanwhile.
         let (host, before) = (self.rng.usize(2..self.current.len()), self.rng.u64(..1_300_000));
         match self.rng.u8(..4) {
-            0 => {
+            0 if self.config.room_slots.is_none() => {
                 let capacity = 1 << self.rng.u32(29..32);
                 self.plan(time - before, Fault::Resize { host, capacity });
             }
@@ -259,6 +305,9 @@ fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
         (config.faults, config.stalls, config.timeouts_us) =
             (false, false, (15 * SECOND, 60 * SECOND));
     }
+    if seed % 3 == 2 {
+        config.room_slots = Some(SLOTS / config.nodes * 100 / 85);
+    }
     change(&mut config);
     let mut world = World::new(config, seed);
     for time in [BEGIN, BEGIN + 6 * SECOND] {
@@ -271,6 +320,9 @@ fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
         let (host, us) =
             (world.rng.usize(2..world.current.len()), world.rng.u64(2 * SECOND..4 * SECOND));
         world.plan(17 * SECOND, Fault::Usurp { host, us });
+        // Slots move to the second process when the first one is about to return.
+        let before = world.rng.u64(SECOND..1_300_000);
+        world.plan(17 * SECOND + us - before, Fault::Resize { host, capacity: 1 << 33 });
     }
     world.run();
     if !is_calm {
@@ -307,7 +359,8 @@ fn every_rule_is_needed() {
     assert_needed("seal", 0, |config| config.seal = false);
     assert_needed("exact", 6, |config| config.rules.exact = false);
     assert_needed("lineage", 24, |config| config.rules.lineage = false);
-    assert_needed("addressed", 540_087_135, |config| config.pairs.addressed = false);
+    assert_needed("addressed", 6, |config| config.pairs.addressed = false);
+    assert_needed("refuse", 2, |config| config.refuse = false);
     assert_needed("patience", 1, |config| config.rules.patience = false);
     assert_needed("taker", 6, |config| config.rules.taker = false);
 }

@@ -18,7 +18,12 @@ pub(super) enum Data {
     Round(u64, u64, Box<(BTreeMap<usize, usize>, Copies, Heritage)>, u64),
     Ack(u64, u64),
     /// With the epoch that has admitted the next owner.
-    Import(Taken, Copies, Epoch),
+    Import {
+        taken: Taken,
+        copies: Copies,
+        admission: Epoch,
+        forbids_eviction: bool,
+    },
     Imported(Taken),
 }
 
@@ -239,13 +244,15 @@ impl World {
                 }
                 self.release_until(process, round);
             }
-            (Data::Import(taken, copies, admission), Duty::Serve | Duty::Send { .. })
-                if node.lease.cluster_table().epoch >= admission =>
-            {
+            (
+                Data::Import { taken, copies, admission, forbids_eviction },
+                Duty::Serve | Duty::Send { .. },
+            ) if node.lease.cluster_table().epoch >= admission => {
                 let closed = node.lease.closed_to_imports();
                 if taken.iter().all(|(run, _)| {
                     closed.iter().all(|it| it.end <= run.start || run.end <= it.start)
-                }) {
+                }) && self.make_room(process, &taken, forbids_eviction)
+                {
                     let incarnation = self.processes[process].incarnation;
                     self.trace(|| format!("{incarnation} imports {taken:?}"));
                     self.take_copies(
@@ -267,6 +274,19 @@ impl World {
         }
     }
 
+    /// Returns whether a node accepts the keys of further slots. If it is full, it evicts a key for them.
+    fn make_room(&mut self, process: usize, taken: &Taken, forbids_eviction: bool) -> bool {
+        let mut slots = self.node(process).lease.retained();
+        taken.iter().for_each(|(run, _)| slots.insert(run.clone()));
+        if self.config.room_slots.is_some_and(|room| slots.len() > room) {
+            if forbids_eviction && self.config.refuse {
+                return false;
+            }
+            self.node(process).store.pop_first();
+        }
+        true
+    }
+
     /// Begins to hand over the slots that were taken from a node. Returns whether a handover is under way.
     pub(super) fn hand_over(&mut self, process: usize) -> bool {
         let deadline = self.now + HANDOVER_US;
@@ -285,7 +305,12 @@ impl World {
             if let Some(to) = next.and_then(|id| self.current[self.host(id)]) {
                 let taken = vec![run];
                 let copies = self.copies_of(process, &taken);
-                self.send_data(process, to, Data::Import(taken, copies, admission));
+                let forbids_eviction = self.node(process).forbids_eviction;
+                self.send_data(
+                    process,
+                    to,
+                    Data::Import { taken, copies, admission, forbids_eviction },
+                );
             }
         }
         self.pass_ambush(process);

@@ -81,7 +81,8 @@ pub(super) enum Event {
     Loaded {
         process: usize,
     },
-    /// A node that was told to stop checks whether to seal, or to save. It serves again afterwards, if it `stays`.
+    /// A node that was told to stop takes its next steps. It serves again afterwards, if it `stays`. Otherwise, a second
+    /// signal comes at the deadline.
     Stopping {
         process: usize,
         stays: bool,
@@ -276,6 +277,7 @@ impl World {
                 }
                 Packet::Control(Message::Grant(grant, is_wanted)) => {
                     self.node(process).lease.set_wanted(is_wanted);
+                    self.node(process).answered_ms = grant.sent_ms;
                     self.with_lease(process, |lease, now_ms| lease.grant(now_ms, &grant));
                     self.prolong_under_way(process);
                 }

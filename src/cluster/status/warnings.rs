@@ -1,7 +1,7 @@
 //! What an operator should put right although requests may be served. Status, health page and metrics show the same
 //! warnings, and none of them changes an exit code or an HTTP status.
 
-use crate::cluster::failover::pairs::Report;
+use crate::cluster::failover::pairs::{Disk, Report};
 use crate::cluster::migration::transfers::Transfers;
 use crate::report::Standbys;
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,11 @@ pub(crate) struct Profile {
     pub(crate) pairing: Report,
     #[serde(default)]
     pub(crate) databases: Option<u64>,
+    /// The memory that its keys take, and that it has left below `maxmemory`.
+    #[serde(default)]
+    pub(crate) used_bytes: u64,
+    #[serde(default)]
+    pub(crate) free_bytes: u64,
 }
 
 /// A warning.
@@ -54,7 +59,9 @@ impl Warning {
     const NO_STANDBY: &str = "no_standby";
     const SAME_ZONE: &str = "same_zone";
     pub(crate) const SLOTS_WAIT: &str = "slots_wait";
-    pub(crate) const KINDS: [&str; 10] = [
+    const DISK_NEARLY_FULL: &str = "disk_nearly_full";
+    const DISK_FAILING: &str = "disk_failing";
+    pub(crate) const KINDS: [&str; 12] = [
         Self::VOTER_DOWN,
         Self::WRONG_JOIN,
         Self::MIXED_POLICIES,
@@ -65,6 +72,8 @@ impl Warning {
         Self::SAME_ZONE,
         Self::SLOTS_WAIT,
         Self::MIXED_DATABASES,
+        Self::DISK_NEARLY_FULL,
+        Self::DISK_FAILING,
     ];
 
     pub(crate) fn new(kind: &str, text: String) -> Self {
@@ -110,6 +119,23 @@ impl Warning {
              the clocks, for example by NTP"
         );
         Some(Warning::new(Self::CLOCK_SKEW, text))
+    }
+
+    /// Warns of the nodes whose disks are in some state.
+    pub(crate) fn of_disks(addresses: Vec<&str>, disk: Disk) -> Option<Self> {
+        let nodes = list(Some(addresses).filter(|addresses| !addresses.is_empty())?);
+        let (kind, state) = match disk {
+            Disk::Good => return None,
+            Disk::NearlyFull => (
+                Self::DISK_NEARLY_FULL,
+                "is nearly full, so the next save or rewrite may fail: make room",
+            ),
+            Disk::Failing => (
+                Self::DISK_FAILING,
+                "is full or failing, so writes are refused there unless a standby has taken over: make room, or repair the disk",
+            ),
+        };
+        Some(Warning::new(kind, format!("the disk at {nodes} {state}")))
     }
 
     /// Warns of owners without a standby in sync.

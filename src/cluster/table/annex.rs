@@ -47,6 +47,9 @@ pub(crate) struct Gap {
     pub(crate) until: Epoch,
     /// The end of the gap before. Writes of tenures until then may be missing, too.
     pub(crate) earlier: Epoch,
+    /// The copy was a log for which all replies had waited, so writes are missing only if its disk has lost them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_exact: bool,
 }
 
 /// A member that has or had a standby.

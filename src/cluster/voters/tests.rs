@@ -236,3 +236,26 @@ fn without_a_majority_people_are_told_whom_to_start() {
     assert!(advice.contains("start the coordinator at h:2 again"), "{advice}");
     assert!(advice.contains("check the disk at h:3"), "{advice}");
 }
+
+#[test]
+fn servers_that_stop_give_their_votes_only_to_spares() {
+    let change = |voters: &[u8], mut candidates: Vec<Candidate>| {
+        let raft_members: Vec<_> = voters.iter().copied().map(raft_member).collect();
+        keep_votes(&raft_members, &mut candidates);
+        next(voters, &candidates)
+    };
+    let stopping = || vec![candidate(1), left(2), left(3)];
+    assert_eq!(next(&[1, 2, 3], &stopping()), vote([1]));
+    assert_eq!(change(&[1, 2, 3], stopping()), None);
+    assert_eq!(
+        change(&[1, 2, 3], [stopping(), vec![candidate(4)]].concat()),
+        Some(Change::Learn(4))
+    );
+    assert_eq!(
+        change(&[1, 2, 3, 4, 5], [stopping(), vec![candidate(4), candidate(5)]].concat()),
+        None
+    );
+    assert_eq!(change(&[1, 2], vec![left(1), candidate(2)]), Some(Change::Promote(2)));
+    let removed = Candidate { is_removed: true, ..left(3) };
+    assert_eq!(change(&[1, 2, 3], vec![candidate(1), down(2), removed]), vote([1]));
+}

@@ -57,7 +57,7 @@ pub(crate) fn begin(
     Ok(())
 }
 
-/// `LARDER JOURNAL version shift records [COMPRESSED]`: `shift` milliseconds are added to the sender's deadlines. Replies
+/// `LARDER JOURNAL version shift records [COMPRESSED|NOEVICT]`: `shift` milliseconds are added to the sender's deadlines. Replies
 /// with a removal for each key that is missing now for lack of memory.
 pub(in crate::command) fn journal(
     index: &'static Index,
@@ -75,6 +75,7 @@ pub(in crate::command) fn journal(
     if args.is(5, "COMPRESSED") {
         receiver.expect_compressed();
     }
+    receiver.forbids_eviction |= args.is(5, "NOEVICT");
     let mut open: Option<(u8, SlotSet)> = None;
     // Records of slots that are complete may follow, such as expiries.
     let mut admits = |db, slot| {
@@ -86,13 +87,13 @@ pub(in crate::command) fn journal(
         return Err(NOT_COPIED);
     }
     let block = (args.at(4), Scope::Slots(&mut admits));
-    let missing =
-        replay::apply((index, cx.server, cx.session), &mut receiver, block).map_err(|failure| {
-            match failure {
-                Failure::Damaged => Error::new("ERR Bad data format"),
-                Failure::Busy => cx.server.scripts.running.busy(),
-            }
-        })?;
+    let evicted = receiver.evicted;
+    let applied = replay::apply((index, cx.server, cx.session), &mut receiver, block);
+    cluster.imports.note_evicted(receiver.evicted - evicted);
+    let missing = applied.map_err(|failure| match failure {
+        Failure::Damaged => Error::new("ERR Bad data format"),
+        Failure::Busy => cx.server.scripts.running.busy(),
+    })?;
     if let Some(pause) = receiver.store().pause_for_dictionary() {
         cx.session.pause(pause);
     }

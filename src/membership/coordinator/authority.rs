@@ -13,9 +13,10 @@ use crate::cluster::{
     HEARTBEAT_MS, MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, TableAuthority,
     now_ms,
 };
-use crate::config::{Config, Setting};
+use crate::config::Setting;
 use crate::membership::network::connections::{Channel, Connections};
 use crate::membership::raft::{Group, Leader};
+use crate::server::Server;
 use std::collections::BTreeMap;
 
 /// Why the authority of a second cluster refuses to decide.
@@ -128,7 +129,9 @@ impl AuthorityState {
     }
 
     /// Tells the authority the settings in force.
-    pub(super) fn configure(&mut self, config: &Config) {
+    pub(super) fn configure(&mut self, server: &Server) {
+        let config = &server.config;
+        self.authority.set_awaits_saves(server.process.has_log_or_standby());
         let resume_ms = config.number_of(Setting::ResumeTimeout) * 1000;
         self.authority.set_timeouts(config.number_of(Setting::ClusterNodeTimeout), resume_ms);
         self.authority.set_recovery(config.choice_of(Setting::Recovery));

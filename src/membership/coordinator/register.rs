@@ -55,6 +55,10 @@ impl<N: Connections> Driver<N> {
         }
         if now >= decides.spread_ms {
             decides.spread_ms = now + HEARTBEAT_MS;
+            for owner in decides.authority.failing_owners() {
+                tracing::warn!(%owner, "the disk of an owner fails: its standby takes over");
+                self.network.ask(owner, Request::Failover);
+            }
             if let Some(owner) = decides.authority.due_switchover(now) {
                 tracing::info!(%owner, "an owner switches over, so that each machine has one");
                 self.network.ask(owner, Request::Failover);

@@ -7,6 +7,7 @@ use super::promotion::RENEW_MS;
 use crate::cluster::{Candidate, RaftMember, VoterId, now_ms};
 use crate::membership::network::connections::Connections;
 use crate::membership::raft::Group;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// A stopping voter waits at least this long after it has told the others. So of two that stop together, at least one
@@ -26,6 +27,11 @@ impl<N: Connections> Driver<N> {
     /// nobody is elected, renews all leases before leaving.
     pub(super) async fn leave_group(&mut self) {
         self.is_leaving = true;
+        if self.server.process.has_log_or_standby() && !self.keeps_vote() && !self.others_suffice()
+        {
+            // The leader lets the number of such voters fall only on an operator's order.
+            self.group.iter_mut().for_each(|group| group.is_removed = true);
+        }
         let began = now_ms();
         let heartbeat = self.follower.leave(began);
         self.send(heartbeat);
@@ -69,6 +75,17 @@ impl<N: Connections> Driver<N> {
         }
     }
 
+    /// Returns whether this coordinator stays a voter unless a spare one takes its vote: its server is expected back,
+    /// and `larder cluster leave` has not removed its nodes.
+    fn keeps_vote(&self) -> bool {
+        let nodes = self.server.process.nodes();
+        let has_left = nodes
+            .iter()
+            .filter_map(|node| node.member())
+            .all(|it| it.is_draining() && !it.is_ending.load(Relaxed));
+        self.server.process.has_log_or_standby() && !has_left
+    }
+
     /// Returns whether the other voters have a majority without this one, or there is nobody to wait for.
     fn others_suffice(&self) -> bool {
         let Some(group) = &self.group else { return true };
@@ -91,6 +108,7 @@ impl<N: Connections> Driver<N> {
         others.retain(|one| one.id != own && !one.is_leaving);
         let voters: Vec<VoterId> = all.map(|one| one.id).collect();
         let staying = others.iter().filter(|one| one.is_up && voters.contains(&one.id)).count();
+        others.retain(|one| !(self.keeps_vote() && voters.contains(&one.id)));
         // A coordinator that has just started can become a voter in a moment.
         let is_last = !others.iter().any(|one| self.sightings.is_up(now, one.member));
         !voters.contains(&own) || is_last || 2 * staying > voters.len()

@@ -10,7 +10,7 @@ use super::editing::Editor;
 use crate::cluster::{
     Authority, Candidate, ClusterTable, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId,
     RaftMember, SILENT_MS, STEP_SLOTS, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
-    VotersChange, next_change, now_ms, outage,
+    VotersChange, keep_votes, next_change, now_ms, outage,
 };
 use crate::membership::network::connections::{Channel, Connections};
 use crate::membership::raft::{Event, Group, Leader, VoterAddress};
@@ -225,7 +225,7 @@ impl<N: Connections> Driver<N> {
         for (id, leaves_file, is_sudden) in self.sightings.last_words() {
             decides.authority.recall(id, leaves_file, is_sudden);
         }
-        decides.configure(&self.server.config);
+        decides.configure(&self.server);
         actions.extend(decides.authority.tick(now));
         self.act(actions);
         // One of them may have been started without its directory while there was no leader.
@@ -310,7 +310,10 @@ impl<N: Connections> Driver<N> {
         let group = self.group.as_ref().filter(|group| !group.is_changing());
         let Some(raft_members) = group.and_then(Group::raft_members) else { return };
         let raft_members = self.sightings.locate(raft_members);
-        let candidates = self.candidates(now, &raft_members);
+        let mut candidates = self.candidates(now, &raft_members);
+        if self.server.process.has_log_or_standby() {
+            keep_votes(&raft_members, &mut candidates);
+        }
         let Some(group) = &mut self.group else { return };
         let own = group.voter().id;
         let wanted = next_change(own, &raft_members, &candidates, &self.pending_orders);

@@ -1,7 +1,7 @@
 //! A node's part in the stop of the whole cluster. It does not leave: its slots wait for its return.
 
 use super::Driver;
-use super::sealing::Stage;
+use crate::cluster::life::Stage;
 use crate::cluster::stop::{Phase, Progress, Readiness};
 use crate::cluster::{LEASE_MS, NodeId, now_ms};
 use crate::membership::network::connections::{Channel, Connections};
@@ -34,26 +34,24 @@ impl Driver {
 
     /// Returns whether the node has a final snapshot that it has not loaded. That stays as it is.
     fn has_unloaded_snapshot(&self) -> bool {
-        self.seal.is_none() && self.pairing.has_snapshot() && self.lease.provenance().is_none()
+        !self.life.is_sealed() && self.pairing.has_snapshot() && self.lease.provenance().is_none()
     }
 
     fn seal_for(&mut self, &Progress { number, phase, .. }: &Progress, now: u64) {
-        let has_unloaded = self.has_unloaded_snapshot();
-        match (&mut self.seal, phase) {
-            (None, Phase::Saving) if !has_unloaded => self.begin_seal(Some(number)),
-            (Some(seal), Phase::Saving) => seal.stop = Some((number, now)),
-            (Some(seal), Phase::Failed) if seal.stop.is_some_and(|(own, _)| own == number) => {
-                seal.stop = Some((number, 0));
+        match phase {
+            Phase::Saving if !self.has_unloaded_snapshot() => {
+                self.life.join_cluster_stop(now, number)
             }
+            Phase::Failed => self.life.call_off_cluster_stop(number),
             _ => {}
         }
     }
 
     /// Returns the answer to a stop with this number, for which nodes seal.
     fn readiness(&self, number: u32) -> Readiness {
-        let stage = self.seal.as_ref().map(|seal| &seal.stage);
+        let stage = self.life.seal().map(|seal| &seal.stage);
         let (is_saved, failure) = match stage {
-            Some(Stage::Done(_, failure)) => (failure.is_none(), failure.clone()),
+            Some(Stage::Done { error, .. }) => (error.is_none(), error.clone()),
             _ => (self.has_unloaded_snapshot(), None),
         };
         let is_saving = stage == Some(&Stage::Saving);
@@ -65,27 +63,6 @@ impl Driver {
             saved_keys: if is_saving { self.server.saves.visited() } else { 0 },
             failure,
             is_ending: false,
-        }
-    }
-
-    /// Handles a request to leave. Returns false if no slots are parked, and the node leaves as usual.
-    pub(super) fn stop_if_parked(&mut self) -> bool {
-        let table = self.lease.cluster_table();
-        self.is_stop_deferred = self.parking.has_unsaved(table);
-        let is_parked = table.is_parked() || self.parking.is_saved(table);
-        if is_parked && !self.is_stop_deferred {
-            tracing::info!("stopping: the slots of this node wait for its return");
-            self.server.stop();
-        }
-        is_parked
-    }
-
-    /// Works on the final snapshot. A deferred stop goes on when that is saved, or the slots are back.
-    pub(super) fn advance_parking(&mut self) {
-        self.parking.advance(self.lease.cluster_table());
-        if self.is_stop_deferred {
-            let actions = self.leave();
-            self.act(actions);
         }
     }
 }

@@ -159,7 +159,7 @@ impl Driver {
         if of_process != Vote::Agreed || table.member(self.cluster.id).is_none() {
             return Some(of_process);
         }
-        let is_ending = self.seal.is_some() || self.due_seal.is_some() || self.departure.is_some();
+        let is_ending = !self.life.is_serving() && !self.life.is_switching_over();
         if is_ending || self.pairing.is_mirror() || self.copier.has_moves() {
             return Some(Vote::Busy);
         }

@@ -67,6 +67,8 @@ pub(super) struct Pairing {
     reversal: Option<(NodeId, Reversal)>,
     /// Until when it then waits for its standby.
     reversed_ms: u64,
+    /// This standby has sealed, and its stream has left all keys.
+    is_sealed_whole: bool,
 }
 
 impl Pairing {
@@ -83,6 +85,7 @@ impl Pairing {
             bequest: Bequest::register(server),
             reversal: None,
             reversed_ms: 0,
+            is_sealed_whole: false,
         }
     }
 
@@ -315,6 +318,7 @@ impl Driver {
     pub(super) fn end_streams(&mut self) {
         let pairing = &mut self.pairing;
         (pairing.sending, pairing.backlog, pairing.reversal) = (None, None, None);
+        pairing.is_sealed_whole = false;
         if let Some(task) = pairing.replicating.take() {
             task.abort();
         }
@@ -326,14 +330,14 @@ impl Driver {
 
     /// Gathers what a final snapshot needs, once nothing changes it. Returns the slots, unless the node has no valid keys.
     /// Afterwards, it is as if it had loaded that snapshot.
-    pub(super) fn gather_estate(&mut self, is_complete: bool) -> Option<SlotSet> {
+    pub(super) fn gather_estate(&mut self) -> Option<SlotSet> {
         let (heritage, tickets) = match (self.pairing.writer, &self.pairing.duty) {
             (Writer::Own, Duty::Serve | Duty::Send { .. }) => {
                 self.bequeath();
                 (self.lease.heritage(), self.cluster.imports.tickets())
             }
             (Writer::Closing(of), Duty::Receive { stream, .. } | Duty::Promote { stream })
-                if is_complete && of == *stream =>
+                if self.pairing.is_sealed_whole && of == *stream =>
             {
                 self.pairing.bequest.take()
             }
@@ -435,8 +439,8 @@ impl Driver {
             Change::Closed(remains) => {
                 self.pairing.closing = None;
                 let is_complete = remains == Remains::Complete;
-                if let Some(seal) = &mut self.seal {
-                    seal.is_copy_complete = is_complete;
+                if self.life.is_sealed() {
+                    self.pairing.is_sealed_whole = is_complete;
                     return Vec::new();
                 }
                 match (&self.pairing.duty, self.pairing.followed) {

@@ -19,9 +19,9 @@ const QUESTIONS_MAX: usize = 2000;
 /// The most messages that wait for the standby. Further questions will be repeated.
 const HELD_MAX: usize = 64;
 /// Interval at which a fence that waits for transactions is tried again.
-pub(super) const RETRY_MS: u64 = 5;
+const RETRY_MS: u64 = 5;
 /// After this long, it goes ahead, and their slots stay out of the handover.
-pub(super) const DELAY_MAX_MS: u64 = 300;
+const DELAY_MAX_MS: u64 = 300;
 
 /// What a driver knows of the node's transactions.
 #[derive(Default)]
@@ -95,7 +95,7 @@ impl Driver {
         let actions = self.lease.tick(now);
         self.act(actions);
         self.recovery.asks_from_ms = now + ASK_MS;
-        if self.seal.is_some() || self.pairing.has_snapshot() {
+        if self.life.is_sealed() || self.pairing.has_snapshot() {
             return;
         }
         let table = self.lease.cluster_table();
@@ -110,7 +110,7 @@ impl Driver {
     /// Takes inquiries from a node that has the table of `epoch`.
     pub(super) fn take_inquiries(&mut self, epoch: Epoch, all: Vec<Inquiry>) -> Vec<NodeAction> {
         // That table may have removed this node. And a second process with its id, which gets none, must not answer.
-        if self.seal.is_some() || self.pairing.has_snapshot() {
+        if self.life.is_sealed() || self.pairing.has_snapshot() {
             // An answer would be missing from the final snapshot.
             return Vec::new();
         }

@@ -1,12 +1,13 @@
 //! Hands slots over that a table has taken from this node. Their keys must not get lost if this fails at first.
 
-use super::target::{Target, now_ms, with_slots};
+use super::target::{NoRoom, Target, now_ms, with_slots};
 use super::{Backlog, Taken, Transfer, among};
 use crate::cluster::{Epoch, SlotSet, slot_of};
 use crate::journal::Reader;
 use crate::store::databases;
 use anyhow::{Error, Result, bail, ensure};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -34,6 +35,7 @@ impl Transfer {
         self.send_round(journal, target).await?;
         self.renew(journal, target).await?;
         target.check_admitted(self.admission()).await?;
+        ensure!(!(target.forbids_eviction && target.has_refused()), NoRoom);
         let (mut flushes, mut emptied) = (0, 0);
         for (epoch, slots) in by_epoch {
             let words = with_slots(&["LARDER", "IMPORTED", &epoch.to_string()], &slots);
@@ -95,7 +97,8 @@ impl Transfer {
         let others = all.without(&self.slots);
         let start = Instant::now();
         while !self.slots.is_empty() {
-            if start.elapsed() > ATTEMPTS_FOR {
+            let keeps_slots = error.is::<NoRoom>() && self.cluster.forbids_eviction.load(Relaxed);
+            if keeps_slots || start.elapsed() > ATTEMPTS_FOR {
                 return Err(error);
             }
             tracing::warn!("cannot hand slots over to {}, trying again: {error:#}", self.addr);

@@ -94,6 +94,8 @@ pub(crate) struct Target {
     must_fit: Arc<AtomicBool>,
     /// The next owner has a memory limit and evicts no keys.
     evicts_none: bool,
+    /// The next owner is told to evict none, whatever its policy, and no slot moves without all its keys.
+    pub(super) forbids_eviction: bool,
     /// Keys for which it had no memory.
     refused: Refused,
     /// Counts the batches that were applied, to show progress.
@@ -153,6 +155,7 @@ impl Target {
             value_max: server.config.number_of(Setting::ProtoMaxBulkLen),
             must_fit: must_fit.clone(),
             evicts_none: false,
+            forbids_eviction: server.member().is_some_and(|it| it.forbids_eviction.load(Relaxed)),
             refused: Refused::default(),
             steps: steps.clone(),
             pace: Pace::new(Instant::now()),
@@ -176,6 +179,9 @@ impl Target {
         self.needs_values = reply.starts_with("-ERR unknown");
         if reply.starts_with('-') && !self.needs_values {
             bail!("it replied {reply}");
+        }
+        if self.forbids_eviction {
+            self.ask(&["LARDER", "JOURNAL", &version, &shift, "", "NOEVICT"], REPLY_MAX).await?;
         }
         if store.compression.saved() > 0 {
             // A release without compression refuses it.
@@ -312,7 +318,11 @@ impl Target {
             // It is unknown whether it evicts keys.
             bail!("it replied {info}");
         }
-        let Some(room) = Room::of(&info, store).filter(|room| !room.evicts) else { return Ok(()) };
+        let Some(room) =
+            Room::of(&info, store).filter(|room| !room.evicts || self.forbids_eviction)
+        else {
+            return Ok(());
+        };
         self.evicts_none = true;
         if self.must_fit.load(Relaxed) && bytes_of(store, slots, room).await > room.free {
             bail!(NoRoom);

@@ -15,6 +15,10 @@ use tokio::sync::Notify;
 /// With `everysec`, output waits once the disk is this far behind.
 const LAG_MAX: Duration = Duration::from_millis(1700);
 
+/// A disk hangs if output has waited for it during so many checks in a row, of which there are ten in a second. A limit
+/// on the time would blame the disk for a pause of the process.
+const HUNG_CHECKS: u32 = 100;
+
 /// Why writes are refused.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum LogFailure {
@@ -52,6 +56,8 @@ struct State {
     /// All changes until then are synced.
     synced_until: Option<Instant>,
     is_holding: bool,
+    /// For how many checks output has waited since the last sync.
+    late_checks: u32,
     /// The file may say that all replies wait for it.
     is_strict: bool,
 }
@@ -170,6 +176,7 @@ impl Log {
     pub(crate) fn note_synced(&self, (round, until): (u64, Instant), is_strict: bool) {
         let mut state = self.state.lock();
         state.is_strict &= is_strict;
+        state.late_checks = 0;
         (state.status.is_open, state.synced_until) = (true, state.synced_until.max(Some(until)));
         state.outflow.iter().for_each(|outflow| outflow.acknowledge(round));
     }
@@ -187,12 +194,20 @@ impl Log {
 
     /// Makes output wait for the disk, or not, as the policy and the state of the log call for.
     pub(crate) fn regulate(&self, policy: SyncPolicy, replication: &Replication) {
-        let State { status, outflow, synced_until, is_holding, is_strict } =
+        let State { status, outflow, synced_until, is_holding, late_checks, is_strict } =
             &mut *self.state.lock();
         let Some(outflow) = outflow.as_ref().filter(|_| status.is_open) else { return };
         let now = Instant::now();
         if !outflow.is_behind() {
             *synced_until = Some(now);
+        }
+        *late_checks =
+            if *is_holding && outflow.is_behind() { late_checks.saturating_add(1) } else { 0 };
+        // Without a standby to take over, clients are better off if they go on waiting.
+        if *late_checks >= HUNG_CHECKS && status.failure.is_none() && replication.is_protected() {
+            tracing::error!("the disk does not respond: writes are refused until it does");
+            status.failure = Some(LogFailure::Broken("the disk does not respond".to_owned()));
+            self.is_failing.store(true, SeqCst);
         }
         let is_broken = matches!(status.failure, Some(LogFailure::Broken(_)));
         let is_late = !is_broken && synced_until.is_some_and(|until| now >= until + LAG_MAX);

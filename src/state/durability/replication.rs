@@ -6,7 +6,7 @@ mod notes;
 mod outflow;
 mod status;
 
-pub(crate) use estate::{Estate, Frames, Subject, View};
+pub(crate) use estate::{Estate, Frames, Subject, View, next_position};
 pub(crate) use notes::{Kind, Noted, Notes};
 pub(crate) use outflow::{Outflow, Verdict};
 pub(crate) use status::{Phase, Status};
@@ -363,6 +363,7 @@ impl Replication {
     pub(crate) fn release_copy(&self) {
         self.change(|state| (state.has_copy, state.is_spoilt) = (false, true));
         if let Some(store) = &self.store {
+            store.budget.begin_grace();
             store.budget.keep_all(false);
             store.budget.horizon.set(COPY_HOLD, None);
         }

@@ -110,9 +110,13 @@ impl Keyspace<'_> {
         }
         let urgency = if budget.is_receiving() { Urgency::LastResort } else { Urgency::Ahead };
         let compressed = self.compress(need.max(written), urgency);
+        if self.forbids_eviction {
+            return if budget.excess(need) == 0 { Ok(()) } else { Err(Error::OutOfMemory) };
+        }
         if budget.excess(need) == 0 || evicts && compressed > written {
             return Ok(());
         }
+        budget.end_grace();
         if !evicts || budget.has_much_garbage() {
             self.clean(need);
         }
@@ -170,8 +174,15 @@ impl Keyspace<'_> {
 
     /// Evicts a key from each of these shards until `need` bytes fit. Returns how many shards freed something.
     pub(in crate::store) fn evict_from(&mut self, wanted: u32, need: usize) -> usize {
-        let now = self.now;
-        self.free_from(wanted, need, |shard, budget| shard.free_one(now, budget))
+        let (now, mut evicted) = (self.now, 0);
+        let freed = self.free_from(wanted, need, |shard, budget| {
+            let before = shard.stats.evicted;
+            let has_freed = shard.free_one(now, budget);
+            evicted += shard.stats.evicted - before;
+            has_freed
+        });
+        self.evicted += evicted;
+        freed
     }
 
     /// Calls `free` for each of these shards, starting at a random one, until `need` bytes fit. Skips those that others

@@ -3,6 +3,7 @@
 use super::losses::Uncopied;
 use super::{Copier, Destination, Running, moves};
 use crate::cluster::{ClusterTable, HEARTBEAT_MS, LEASE_MS, SlotSet, Transfers};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The time that the authority has to find another node for refused slots. If it is down, the lease ends before.
 const DETOUR_MS: u64 = LEASE_MS + HEARTBEAT_MS;
@@ -26,6 +27,10 @@ impl Copier {
     /// Called when the node is leaving: all of its slots must move.
     pub(crate) fn leave(&mut self, now_ms: u64) {
         self.drain = Some(Drain::default());
+        if self.cluster.forbids_eviction.load(Relaxed) {
+            // Their next owners have not been told so.
+            self.transfers.retain(|running| running.is_asked);
+        }
         self.cluster.set_draining(true);
         self.progress_ms = now_ms;
         self.retry(now_ms, false);

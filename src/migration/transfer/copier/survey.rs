@@ -100,7 +100,8 @@ impl Survey {
 
     pub(super) async fn run(&self, socket: Socket) -> Result<Batch> {
         let room = Some(ask_room(socket, &self.store).await?).filter(|_| self.must_fit);
-        let room = room.unwrap_or(Room::UNLIMITED);
+        let mut room = room.unwrap_or(Room::UNLIMITED);
+        room.evicts &= !self.cluster.forbids_eviction.load(Relaxed);
         let saved = if room.density.is_some() { 0 } else { self.store.compression.saved() };
         let is_tight = self.store.budget.used() as u64 + saved > room.free;
         if !self.is_leaving {

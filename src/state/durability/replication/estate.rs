@@ -3,18 +3,25 @@
 
 use super::notes::Kind;
 use crate::cluster::failover::tenures::Provenance;
-use crate::cluster::now_ms;
 use crate::journal::{Damaged, frame};
 use crate::state::fields::{number, split};
 use crate::stats::now_us;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 /// The kind of a note, the transaction or request that it is about, and its place among the notes on that.
 pub(crate) type Subject = (u8, u64, u8);
 /// Frames of a stream.
 pub(crate) type Frames = BTreeMap<Subject, Arc<[u8]>>;
+
+/// Returns the position of the state that an owner writes to a file or a stream now. A clock would give two states
+/// within one tick the same position, and the copy with fewer writes could be chosen.
+pub(crate) fn next_position() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, SeqCst)
+}
 
 /// Who changes the keys.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -86,7 +93,8 @@ impl State {
     fn view(&self) -> View {
         let mut view = self.view.clone();
         if let Some(provenance) = &mut view.provenance {
-            provenance.position.1 = if self.writer == Writer::Own { now_ms() } else { self.time.0 };
+            provenance.position.1 =
+                if self.writer == Writer::Own { next_position() } else { self.time.0 };
         }
         view
     }
@@ -168,7 +176,7 @@ impl Estate {
     pub(crate) fn freeze(&self, provenance: Provenance) {
         self.change(|state| {
             if std::mem::take(&mut state.writer) == Writer::Own {
-                state.time = (now_ms(), now_us() / 1000);
+                state.time = (next_position(), now_us() / 1000);
             }
             state.view.is_still = true;
             state.describe(Some(provenance));

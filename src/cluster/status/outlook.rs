@@ -1,0 +1,177 @@
+//! What the coordinator of a `larder server` can tell about a stop of its own server, or of the next one.
+//!
+//! Every coordinator gets the heartbeats of all nodes and the authority's status, so a server needs to ask nobody, and
+//! the leader may be of any release. The answers may be a second old. No rule of safety depends on them: a node that
+//! hands its keys over in vain still saves them, and one that saves without need has its standby take over.
+
+use super::machines::Register;
+use super::warnings::Profile;
+use super::{MemberState, MemberStatus, Status};
+use crate::cluster::authority::matching::{Market, Site};
+use crate::cluster::failover::pairs::Stream;
+use crate::cluster::protocol::message::Role;
+use crate::cluster::table::{ClusterTable, Member, NodeId};
+use std::collections::BTreeMap;
+
+/// Keys are handed over only if the other nodes have one part in so many more room than the keys take here.
+const MARGIN_PART: u64 = 8;
+
+/// What the rest of the cluster can do for a server that stops.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Outlook {
+    /// An authority remains when all stopping servers are gone.
+    pub(crate) keeps_majority: bool,
+    /// A server that stays has a node which is starting or idle, and so may become a standby.
+    pub(crate) expects_standby: bool,
+    /// The owners that stay have free memory for the keys of those that stop.
+    pub(crate) has_room: bool,
+}
+
+/// The cluster, as one server knows it.
+pub(in crate::cluster) struct Surroundings<'a> {
+    pub(in crate::cluster) table: &'a ClusterTable,
+    pub(in crate::cluster) status: &'a Status,
+    pub(in crate::cluster) profiles: &'a BTreeMap<NodeId, Profile>,
+    pub(in crate::cluster) register: &'a Register,
+    /// The members of that server.
+    pub(in crate::cluster) coordinator: NodeId,
+    pub(in crate::cluster) nodes: &'a [NodeId],
+}
+
+impl Surroundings<'_> {
+    pub(in crate::cluster) fn outlook(&self) -> Outlook {
+        let (mut needed, mut free) = (0_u64, 0_u64);
+        for owner in self.table.members.values() {
+            match self.profiles.get(&owner.id) {
+                Some(it) if it.pairing.is_ending || self.nodes.contains(&owner.id) => {
+                    needed = needed.saturating_add(it.used_bytes);
+                }
+                Some(it) if self.is_up(owner.id) => free = free.saturating_add(it.free_bytes),
+                _ => {}
+            }
+        }
+        Outlook {
+            keeps_majority: self.keeps_majority(),
+            expects_standby: self.nodes.len() > 1 && self.staying().any(|it| self.has_spare(it)),
+            has_room: needed.saturating_add(needed / MARGIN_PART) < free,
+        }
+    }
+
+    /// Returns why the stop of another server would not be as safe as before the restart of this one, if so.
+    pub(in crate::cluster) fn why_unprotected(&self) -> Option<String> {
+        for id in self.nodes {
+            if let Some(why) = self.member(*id).and_then(|it| it.closed_port.as_ref()) {
+                return Some(format!(
+                    "the authority cannot connect to a node of this server: {why}"
+                ));
+            }
+            if !self.is_up(*id)
+                || self.profiles.get(id).is_none_or(|it| it.pairing.provenance.is_some())
+            {
+                return Some("the nodes of this server are starting".to_owned());
+            }
+        }
+        let own = self.member(self.coordinator).map(|it| &it.address);
+        let mut voters = self.status.group.iter().flat_map(|group| &group.voters);
+        if voters.any(|it| {
+            (it.member == self.coordinator || Some(&it.address) == own)
+                && !(it.is_voter && it.is_up)
+        }) {
+            return Some("this server does not vote yet".to_owned());
+        }
+        self.check_pairs().err()
+    }
+
+    /// Pairs the nodes as the authority does, and fails unless each owner has that standby in sync.
+    fn check_pairs(&self) -> Result<(), String> {
+        let site = |node: &Member| {
+            let profile = self.profiles.get(&node.id).filter(|_| self.is_up(node.id));
+            profile
+                .map(|it| Site::of(node, &it.pairing))
+                .ok_or_else(|| format!("the node at {} is not up", node.address))
+        };
+        let entry = |it: &MemberStatus| Member {
+            id: it.id,
+            address: it.address.clone(),
+            capacity: it.capacity,
+        };
+        let (mut market, mut standbys) = (Market::default(), Vec::new());
+        for (&number, owner) in &self.table.members {
+            let stream = self.table.stream(number);
+            market.owners.push(site(owner)?);
+            market.current.push(stream.map(|_| standbys.len()));
+            if let Some(Stream { standby, is_in_sync, .. }) = stream {
+                let site = site(&self.member(standby.id).map_or_else(|| standby.clone(), entry))?;
+                market.standbys.push(Site { is_failing: site.is_failing && !is_in_sync, ..site });
+                standbys.push(standby.id);
+            }
+        }
+        for idle in
+            self.status.members.iter().filter(|it| it.role == Role::Node && self.is_idle(it.id))
+        {
+            if let Ok(site) = site(&entry(idle)) {
+                market.standbys.push(site);
+                standbys.push(idle.id);
+            }
+        }
+        for ((owner, due), current) in
+            self.table.members.values().zip(market.matched()).zip(&market.current)
+        {
+            // A standby with a broken disk never gets in sync, which must not keep a sound server out of service.
+            let is_possible = due.is_some_and(|at| {
+                !market.standbys[at].is_failing || self.nodes.contains(&standbys[at])
+            });
+            if is_possible && (due != *current || !self.table.is_protected(owner.id)) {
+                return Err(format!("the standby of {} is not in sync yet", owner.address));
+            }
+        }
+        Ok(())
+    }
+
+    fn keeps_majority(&self) -> bool {
+        let all = self.status.group.iter().flat_map(|group| &group.voters);
+        let voters: Vec<_> = all.filter(|it| it.is_voter).collect();
+        if voters.is_empty() {
+            return self.staying().any(|it| it.is_authority);
+        }
+        // A spare coordinator gets the vote of one that stops.
+        let is_removed = |id| self.status.group.iter().any(|group| group.removed.contains(&id));
+        let able = self.staying().filter(|it| !it.cannot_vote && !is_removed(it.id));
+        2 * able.count().min(voters.iter().filter(|it| it.is_up).count()) > voters.len()
+    }
+
+    /// Returns the coordinators of other processes that are up, and not stopping.
+    fn staying(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.status.members.iter().filter(|it| {
+            it.role == Role::Coordinator
+                && it.state == MemberState::Up
+                && it.id != self.coordinator
+                && !self.nodes_of(it).any(|(_, node)| node.pairing.is_ending)
+        })
+    }
+
+    /// Returns whether the server of a coordinator has an idle node, or one that is not heard yet as it checks its log.
+    fn has_spare(&self, coordinator: &MemberStatus) -> bool {
+        self.register.card(coordinator.id).is_some_and(|card| !card.machine.is_empty())
+            && self.nodes_of(coordinator).all(|(_, node)| !node.pairing.machine.is_empty())
+            && self.nodes_of(coordinator).filter(|&(&id, _)| !self.is_idle(id)).count() < 2
+    }
+
+    fn nodes_of(&self, coordinator: &MemberStatus) -> impl Iterator<Item = (&NodeId, &Profile)> {
+        let is_its =
+            |id| self.register.card(id).is_some_and(|card| card.machine == coordinator.address);
+        self.profiles.iter().filter(move |&(&id, _)| is_its(id))
+    }
+
+    fn is_idle(&self, id: NodeId) -> bool {
+        self.table.number(id).is_none() && self.table.stream_to(id).is_none()
+    }
+
+    fn member(&self, id: NodeId) -> Option<&MemberStatus> {
+        self.status.members.iter().find(|it| it.id == id)
+    }
+
+    fn is_up(&self, id: NodeId) -> bool {
+        self.member(id).is_some_and(|it| it.state == MemberState::Up)
+    }
+}
