@@ -1,6 +1,7 @@
 //! Changes of files and directories that survive a power cut.
 
 pub(crate) mod deferred;
+pub(crate) mod reserve;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;

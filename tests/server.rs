@@ -3,6 +3,7 @@
 mod access;
 mod advice;
 mod alone;
+mod disks;
 mod failing_disks;
 mod lifecycle;
 mod machines;

@@ -5,7 +5,7 @@
 //! server answers reads meanwhile. It refuses writes, snapshots and other machines: after a crash, the unchanged files
 //! would count as an exact copy of its keys. [`catch_up`] makes the changes once there is room.
 
-use super::Draft;
+use super::{Draft, reserve};
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate};
@@ -90,9 +90,11 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<()> {
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {
-    let draft = Draft::create(path.with_extension("new"), path.to_owned());
-    let written =
-        draft.and_then(|mut draft| draft.file.write_all(bytes).and_then(|()| draft.commit()));
+    let written = reserve::with_room(|| {
+        let mut draft = Draft::create(path.with_extension("new"), path.to_owned())?;
+        draft.file.write_all(bytes)?;
+        draft.commit()
+    });
     written.with_context(|| format!("cannot write {}", path.display()))
 }
 

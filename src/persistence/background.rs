@@ -6,7 +6,7 @@ use super::manual;
 use super::save::{Content, NO_KEYS, save};
 use crate::config::Setting;
 use crate::config::file::manual_snapshot;
-use crate::durable::deferred;
+use crate::durable::{deferred, reserve};
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
 use anyhow::{Context, Result, ensure};
@@ -30,6 +30,7 @@ fn run(server: &Server) {
     let mut known = Known::default();
     // It outlasts the workers, so that a SAVE during the stop is answered.
     loop {
+        reserve::refill();
         let newest = server.saves.newest.lock().take();
         if let Some((newest, directory)) = newest.zip(server.saves.directory()) {
             known.remove_superseded(directory, &newest);

@@ -10,7 +10,7 @@ use super::plan::{NODE_DIR, Plan, STANDBY_DIR};
 use crate::cluster::metadata::Metadata;
 use crate::config::file::{FILE, Logins};
 use crate::config::{Misuse, find, format_size};
-use crate::durable::{Draft, create_directory, deferred};
+use crate::durable::{Draft, create_directory, deferred, reserve};
 use crate::membership::{ClusterKey, DataDir};
 use crate::persistence;
 use anyhow::{Context, Result, bail};
@@ -100,6 +100,7 @@ pub(super) fn open_data(plan: &Plan, path: &str) -> Result<DataDir> {
 /// Returns whether the server with this data directory is alone, and prepares the directory if so.
 fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<bool> {
     let data = open_data(plan, path)?;
+    reserve::open(data.path());
     let names = [NODE_DIR, STANDBY_DIR].map(|name| format!("{name}1"));
     let nodes = names.iter().map(|name| format!("{path}/{name}"));
     let nodes = nodes.filter(|path| Path::new(path).exists()).map(|path| DataDir::open(&path));

@@ -9,6 +9,7 @@
 use super::machine::Snapshots;
 use super::types::{BATCH_BYTES, Entry, Leader, LogId, StorageError, Tables, Vote, weight};
 use crate::cluster::{GroupRule, VoterId, holds, now_ms};
+use crate::durable::reserve;
 use crate::membership::{disk, tasks};
 use anyhow::{Context, Result, bail};
 use openraft::storage::{LogFlushed, RaftLogStorage};
@@ -277,7 +278,7 @@ impl Log {
             for record in &records {
                 bytes.extend(line(record)?);
             }
-            lock(&sink).write(&bytes)?;
+            reserve::with_room(|| lock(&sink).write(&bytes))?;
             let mut content = lock(&content);
             records.into_iter().for_each(|record| content.add(record));
             Ok(())
