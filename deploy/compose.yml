@@ -9,7 +9,7 @@ x-server: &server
     --join larder-1,larder-2,larder-3 --replicas 1 --appendonly yes
     --cluster-key-file /run/secrets/larder.key --requirepass-file /run/secrets/client.pass
   secrets: [larder.key, client.pass]
-  # It sets the default maxmemory, too.
+  # It sets the default maxmemory, too. Each volume needs room for three times this limit.
   mem_limit: 2g
   restart: unless-stopped
   # A server hands its slots to the others first, or saves its keys if all stop.

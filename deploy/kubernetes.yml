@@ -111,6 +111,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
+          # At least 8 times maxmemory, which is 30 % of the memory limit.
           requests: {storage: 16Gi}
 ---
 apiVersion: policy/v1

@@ -45,6 +45,8 @@ pub(crate) struct Content {
     pub(crate) dump: Option<RedisFiles>,
     /// The file that SAVE writes, if this is a lone server whose snapshots are off.
     pub(crate) manual_snapshot: Option<PathBuf>,
+    /// Nobody has given `save`: its value is the default of Redis.
+    pub(crate) has_default_save: bool,
     /// `port 0`, and no `tls-port`.
     pub(crate) is_unix_only: bool,
     pub(crate) has_password_file: bool,

@@ -5,6 +5,8 @@ use super::directory::{self, LATEST, is_log};
 use super::inspect::inspect;
 use super::note::Note;
 use crate::cluster::failover::tenures::Provenance;
+use crate::cluster::{ClusterTable, Epoch};
+use crate::state::Server;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -101,14 +103,43 @@ pub(super) fn make_way(directory: &Path, note: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// The provenances of the files, by inode and size. That of a log is known only after reading all of it.
+/// Returns whether an owner and its standby in sync both log all writes that a file has. A node that returns often
+/// gets the keys of another owner, so no file of its own would ever supersede its former log.
+fn is_logged_elsewhere(file: &Provenance, table: &ClusterTable) -> bool {
+    let has_standby =
+        table.stream(file.lineage.0).is_some_and(|it| it.is_in_sync && it.standby_logs);
+    file.successor(table, file.node).is_some_and(|tenure| {
+        let live =
+            Provenance { position: (tenure.since, u64::MAX), gap: tenure.gap, ..file.clone() };
+        tenure.logs && has_standby && live.supersedes(file)
+    })
+}
+
+/// What was known when the files were last compared.
 #[derive(Default)]
-pub(super) struct Known(HashMap<(u64, u64), Option<Provenance>>);
+pub(super) struct Known {
+    /// The provenances of the files, by inode and size. That of a log is known only after reading all of it.
+    files: HashMap<(u64, u64), Option<Provenance>>,
+    /// The last durable file that this process has written.
+    newest: Option<Provenance>,
+    epoch: Epoch,
+}
 
 impl Known {
-    /// Removes the files that a durable one supersedes.
-    pub(super) fn remove_superseded(&mut self, directory: &Path, newest: &Provenance) {
-        let mut before = std::mem::take(&mut self.0);
+    /// Removes the files that durable ones supersede, if the node has a new file or a new slot table.
+    pub(super) fn remove_superseded(&mut self, server: &Server) {
+        let Some((directory, cluster)) = server.saves.directory().zip(server.member()) else {
+            return;
+        };
+        let view = cluster.cluster_view();
+        match server.saves.newest.lock().take() {
+            None if self.epoch == view.table.epoch => return,
+            None => {}
+            newest => self.newest = newest,
+        }
+        self.epoch = view.table.epoch;
+        let Some(newest) = &self.newest else { return };
+        let mut before = std::mem::take(&mut self.files);
         for (path, about) in list(directory).into_iter().filter(|it| !it.1.permissions().readonly())
         {
             let id = (about.ino(), about.len());
@@ -118,12 +149,14 @@ impl Known {
             if !path.metadata().is_ok_and(|now| now.ino() == id.0) {
                 continue;
             }
-            if provenance.as_ref().is_some_and(|it| newest.supersedes(it))
+            if provenance
+                .as_ref()
+                .is_some_and(|it| newest.supersedes(it) || is_logged_elsewhere(it, &view.table))
                 && fs::remove_file(&path).is_ok()
             {
                 tracing::info!(file = %path.display(), "removed a file that a newer one supersedes");
             } else {
-                self.0.insert(id, provenance);
+                self.files.insert(id, provenance);
             }
         }
     }

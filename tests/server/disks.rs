@@ -57,3 +57,42 @@ fn a_full_disk_allows_a_stop_and_turning_the_log_off() {
         assert_stored(&mut conn, 500);
     }
 }
+
+#[test]
+fn logs_are_the_only_files_of_keys_that_restarts_leave() {
+    const FLAGS: &str = "--appendonly yes";
+    let site = Site::new();
+    let mut servers = site.three(FLAGS);
+    store(&mut servers[0].conn(), 500);
+    for (number, server) in (1..).zip(&mut servers) {
+        assert!(server.terminate().success(), "{}", server.stderr());
+        *server = site.machine(number, FLAGS).ready();
+        site.wait_even(&[1, 2, 3]);
+    }
+    for node in (1..=3).flat_map(|it| [format!("{it}/node-1"), format!("{it}/standby-1")]) {
+        wait_for(&format!("{node} has only its log"), LIMIT, || {
+            let paths = fs::read_dir(site.path(&node)).unwrap().map(|it| it.unwrap().path());
+            let has_keys =
+                |path: &PathBuf| path.extension().is_some_and(|it| it == "log" || it == "snapshot");
+            paths.filter(has_keys).count() == 1
+        });
+    }
+    assert_stored(&mut servers[0].conn(), 500);
+}
+
+#[test]
+fn rules_apply_beside_a_log_only_if_they_were_given() {
+    for change in ["appendonly no", r#"save "3600 1 300 100 60 10000""#] {
+        let site = Site::new();
+        let server = site.alone("--dir data --appendonly yes");
+        let mut conn = server.conn();
+        let has_saved = || !server.conn().cmd("INFO persistence").text().contains("rdb_saves:0");
+        // With rules, a node that has got slots saves at its first change.
+        store(&mut conn, 10);
+        std::thread::sleep(Duration::from_millis(600));
+        assert!(!has_saved());
+        assert_eq!(setting(&mut conn, "recovery"), "latest");
+        assert_eq!(conn.cmd(&format!("CONFIG SET {change}")), ok());
+        wait_for("a snapshot", LIMIT, has_saved);
+    }
+}

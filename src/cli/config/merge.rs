@@ -200,6 +200,7 @@ impl Merger<'_> {
         if wants_snapshots && self.get("snapshot-dir").is_none() {
             if self.get("save").is_none() {
                 self.file.content.values.insert("save".to_owned(), redis::SAVE.to_owned());
+                self.file.content.has_default_save = true;
             }
             let dir = dir.display().to_string();
             self.file.content.remarks.extend((!self.is_brief).then(|| {
