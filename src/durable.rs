@@ -34,6 +34,18 @@ pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+/// Replaces `to` by a hard link to a file, or by a copy where the file system allows no link.
+pub(crate) fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    let temporary = to.with_added_extension("tmp");
+    drop(fs::remove_file(&temporary));
+    if fs::hard_link(from, &temporary).is_ok() {
+        return Draft { file: File::open(&temporary)?, temporary, target: to.to_owned() }.commit();
+    }
+    let mut draft = Draft::create(temporary, to.to_owned())?;
+    io::copy(&mut File::open(from)?, &mut draft.file)?;
+    draft.commit()
+}
+
 /// A file that replaces another one when it is complete, and is removed otherwise. Only its owner may read it.
 pub(crate) struct Draft {
     pub(crate) file: File,

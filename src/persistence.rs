@@ -20,10 +20,13 @@ mod log;
 mod manual;
 mod member;
 mod note;
+mod put_back;
 mod rdb;
 mod save;
+mod triage;
+mod watermark;
 
-pub(crate) use directory::is_used;
+pub(crate) use directory::{is_used, remove_file};
 #[cfg(fuzzing)]
 pub use format::fuzz;
 pub(crate) use format::{Summary, is_snapshot};
@@ -32,7 +35,9 @@ pub(crate) use load::load;
 pub(crate) use log::{LOG_ROOM_BYTES, finish_log};
 pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_all_aside};
 pub(crate) use note::Note;
+pub(crate) use put_back::{load_pending, pending_for};
 pub(crate) use rdb::{Take, is_due, load_redis_files_once};
+pub(crate) use triage::{Lone, end_quarantine, quarantined, triage};
 
 use crate::config::Setting;
 use crate::slot::SlotSet;

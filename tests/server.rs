@@ -5,6 +5,7 @@ mod advice;
 mod alone;
 mod disks;
 mod failing_disks;
+mod files;
 mod lifecycle;
 mod machines;
 mod prometheus;

@@ -365,6 +365,7 @@ impl ClusterHandle {
         let mut warnings: Vec<Warning> = self.service.borrow().mistakes().map(mistake).collect();
         let view = self.cluster_view();
         let Some(status) = &view.status else { return warnings };
+        warnings.extend(Warning::of_redis_dump());
         warnings.extend(
             self.level_advice.lock().clone().map(|text| Warning::new(Warning::FEATURE_LEVEL, text)),
         );

@@ -43,8 +43,10 @@ pub(crate) struct Content {
     pub(crate) renames: Renames,
     /// Where Redis would keep its keys.
     pub(crate) dump: Option<RedisFiles>,
-    /// The file that SAVE writes, if this is a lone server whose snapshots are off.
-    pub(crate) manual_snapshot: Option<PathBuf>,
+    /// The file that CONFIG GET names at `larder server`: the dump of Redis, with `.snapshot` added.
+    pub(crate) named_snapshot: Option<PathBuf>,
+    /// SAVE writes only that file, as this is a lone server whose snapshots are off.
+    pub(crate) saves_manually: bool,
     /// Nobody has given `save`: its value is the default of Redis.
     pub(crate) has_default_save: bool,
     /// `port 0`, and no `tls-port`.
@@ -73,6 +75,8 @@ pub(crate) struct File {
     pub(crate) unsaved: Mutex<Values>,
     /// Where a lone server keeps its [`Logins`].
     pub(crate) logins_record: OnceLock<PathBuf>,
+    /// The dump of Redis, while it lies beside the named snapshot.
+    pub(crate) redis_dump: Mutex<Option<PathBuf>>,
 }
 
 /// What the file said when it was last read or written.
@@ -92,9 +96,14 @@ pub(crate) fn further_hosts() -> impl Iterator<Item = &'static str> {
     FILE.get().map_or("", |file| file.at_start.value("bind")).split_whitespace().skip(1)
 }
 
-/// Returns [`Content::manual_snapshot`] of this process.
+/// Returns [`Content::named_snapshot`] of this process.
+pub(crate) fn named_snapshot() -> Option<&'static Path> {
+    FILE.get()?.at_start.named_snapshot.as_deref()
+}
+
+/// Returns the named snapshot if [`Content::saves_manually`] holds.
 pub(crate) fn manual_snapshot() -> Option<&'static Path> {
-    FILE.get()?.at_start.manual_snapshot.as_deref()
+    FILE.get().filter(|file| file.at_start.saves_manually).and(named_snapshot())
 }
 
 /// Returns whether the file turns TCP off.
@@ -109,6 +118,13 @@ pub(crate) fn has_open_default(users: &str) -> bool {
 }
 
 impl File {
+    /// Updates [`File::redis_dump`], so that a request for the status need not wait for the disk.
+    pub(crate) fn look_for_redis_dump(&self) {
+        let dump = self.at_start.named_snapshot.as_ref().map(|path| path.with_extension(""));
+        let dump = dump.filter(|path| path.is_file());
+        *self.redis_dump.lock() = dump;
+    }
+
     pub(crate) fn note_change(&self, param: &Param, value: String) {
         self.unsaved.lock().insert(param.name.to_owned(), value);
     }

@@ -2,6 +2,7 @@
 //! to join, known coordinators, the cluster's metadata and, on the authority, the slot table.
 
 pub(super) mod format;
+mod repair;
 
 pub(super) use crate::durable::deferred::replace;
 
@@ -74,6 +75,13 @@ impl DataDir {
     /// # Errors
     /// The directory cannot be used, another process uses it, or a newer release has written it.
     pub fn open(path: &str) -> Result<Self> {
+        let data = Self::lock(path)?;
+        // A newer format is refused before any file is changed or taken for damaged.
+        data.last_incarnation()?;
+        Ok(data)
+    }
+
+    fn lock(path: &str) -> Result<Self> {
         let what = || format!("--data-dir {path}");
         create_directory(path.as_ref(), 0o777).with_context(what)?;
         let path = PathBuf::from(path);
@@ -81,12 +89,7 @@ impl DataDir {
         sync_directory(&path).with_context(what)?;
         let lock = open_lock(&path.join("lock")).with_context(what)?;
         match lock.try_lock() {
-            Ok(()) => {
-                let data = DataDir { path, _lock: lock, noting: Mutex::default() };
-                // A newer format is refused before any file is changed or taken for damaged.
-                data.last_incarnation()?;
-                Ok(data)
-            }
+            Ok(()) => Ok(DataDir { path, _lock: lock, noting: Mutex::default() }),
             Err(TryLockError::WouldBlock) => {
                 Err(anyhow!("another process uses it: every member needs a directory of its own"))
                     .with_context(what)

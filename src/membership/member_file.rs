@@ -1,8 +1,8 @@
 //! The file that a node whose table has tenures begins or ends with: a snapshot or a log, whose note says whose keys it has
 //! and all else that a standby inherits. One piece of work on it runs at a time.
 
-use crate::cluster::SlotSet;
 use crate::cluster::failover::tenures::{Provenance, SERVED, Source};
+use crate::cluster::{NodeId, SlotSet};
 use crate::config::Setting;
 use crate::durable::deferred;
 use crate::journal::{Damaged, frame};
@@ -25,10 +25,52 @@ pub(super) enum Work {
     Discard,
 }
 
+/// A file that a node of `larder server` cannot offer to the cluster, although it may be the only copy of its keys.
+struct Unusable {
+    writer: NodeId,
+}
+
+impl Unusable {
+    fn find(server: &Server, found: Option<&Found>) -> Option<Self> {
+        let process = &server.process;
+        let own = server.member().filter(|_| process.is_server() && !process.is_alone())?.id;
+        let (path, writer, why) = match persistence::quarantined(server.saves.directory()?) {
+            Some(path) => (path, own, "is damaged"),
+            None => {
+                let found = found.filter(|it| it.note.provenance.node != own)?;
+                (
+                    found.file.path.clone(),
+                    found.note.provenance.node,
+                    "was written under another `identity`",
+                )
+            }
+        };
+        tracing::warn!(
+            "{} {why}: this node joins when the cluster has gone on with another copy. If there is none, its slots \
+             wait. To give their keys up, move the file away and restart",
+            path.display()
+        );
+        Some(Unusable { writer })
+    }
+
+    /// Returns whether the slot table counts on the file; `None` until the server's coordinator has a table.
+    fn is_needed(&self, server: &Server) -> Option<bool> {
+        let (own, view) =
+            (server.member()?, server.process.coordinator()?.cluster_handle()?.cluster_view());
+        let table = &view.table;
+        let standbys = table.streams().filter(|(_, it)| it.is_in_sync).map(|(_, it)| &it.standby);
+        let writer = table.members.values().chain(standbys).find(|it| it.id == self.writer);
+        // The file of a node at another address is a mere copy.
+        let is_named = writer.is_some_and(|it| it.id == own.id || it.address == own.address);
+        (view.status.is_some() && table.epoch > 0).then_some(is_named)
+    }
+}
+
 pub(super) struct MemberFile {
     server: Arc<Server>,
     /// What an earlier process has left, until it is retired.
     found: Option<Found>,
+    unusable: Option<Unusable>,
     task: Option<(Work, JoinHandle<Result<()>>)>,
     keys: Arc<AtomicU64>,
 }
@@ -39,13 +81,25 @@ impl MemberFile {
     /// # Errors
     /// There is one, but it is damaged; or the log cannot be written.
     pub(super) fn open(server: Arc<Server>) -> Result<Self> {
-        let found = server.saves.directory().map(persistence::find).transpose()?.flatten();
+        let directory =
+            server.saves.directory().filter(|_| persistence::pending_for(&server).is_none());
+        let found = directory.map(persistence::find).transpose()?.flatten();
         if server.saves.directory().is_some() {
             persistence::begin_member(&server, found.is_some())?;
         }
         server.member().iter().for_each(|cluster| cluster.stop.set_sealed(found.is_some()));
         let keys = found.as_ref().map_or(0, |found| found.file.summary.keys);
-        Ok(MemberFile { server, found, task: None, keys: Arc::new(keys.into()) })
+        let unusable = Unusable::find(&server, found.as_ref());
+        Ok(MemberFile { server, found, unusable, task: None, keys: Arc::new(keys.into()) })
+    }
+
+    /// Returns whether the node must send no heartbeat yet. The authority would take it for a node that has lost its keys,
+    /// and might let its slots start empty. While it is silent, they fail over or wait as if its machine were down.
+    pub(super) fn keeps_node_out(&mut self) -> bool {
+        if self.unusable.take_if(|it| it.is_needed(&self.server) == Some(false)).is_some() {
+            self.server.saves.directory().into_iter().for_each(persistence::end_quarantine);
+        }
+        self.unusable.is_some()
     }
 
     pub(super) fn found(&self) -> Option<&Provenance> {

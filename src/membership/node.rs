@@ -422,7 +422,9 @@ impl Driver {
                     profile.pairing = self.lease.report();
                     self.network.profile = Some(profile);
                     self.network.set_holding(self.holding());
-                    self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
+                    if !self.file.keeps_node_out() {
+                        self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
+                    }
                 }
                 NodeAction::Publish(fence) => {
                     if self.last.has_more_than(&fence) {

@@ -31,6 +31,7 @@ fn run(server: &Server) {
     // It outlasts the workers, so that a SAVE during the stop is answered.
     loop {
         reserve::refill();
+        FILE.get().inspect(|file| file.look_for_redis_dump());
         known.remove_superseded(server);
         let is_due = || Instant::now() >= retry_at && is_due(server, saved_at.elapsed());
         if !server.saves.await_request(TICK) && !is_due() {

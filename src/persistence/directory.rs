@@ -1,5 +1,6 @@
 //! The files in a node's `--snapshot-dir`, and its lock.
 
+use super::watermark;
 use crate::durable::{Draft, create_directory, deferred, open_lock, sync_directory};
 use crate::state::Server;
 use anyhow::{Context, Result, bail};
@@ -79,8 +80,15 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
 /// Renames a file durably. Returns whether it exists.
 pub(super) fn rename(directory: &Path, from: &str, to: &str) -> Result<bool> {
     let from = directory.join(from);
-    match fs::rename(&from, directory.join(to)).and_then(|()| sync_directory(directory)) {
-        Ok(()) => Ok(true),
+    let target = directory.join(to);
+    let unix_ms = watermark::get(&from).filter(|_| to == LATEST);
+    watermark::clear(&from);
+    watermark::clear(&target);
+    match fs::rename(&from, &target).and_then(|()| sync_directory(directory)) {
+        Ok(()) => {
+            unix_ms.into_iter().for_each(|unix_ms| watermark::set(&target, unix_ms));
+            Ok(true)
+        }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error).context(format!("cannot rename {} to {to}", from.display())),
     }
@@ -88,8 +96,13 @@ pub(super) fn rename(directory: &Path, from: &str, to: &str) -> Result<bool> {
 
 /// Removes a file durably, if it exists.
 pub(super) fn remove(directory: &Path, name: &str) -> Result<()> {
-    let path = directory.join(name);
-    match fs::remove_file(&path).and_then(|()| sync_directory(directory)) {
+    remove_file(&directory.join(name))
+}
+
+/// Like [`remove`], for a whole path.
+pub(crate) fn remove_file(path: &Path) -> Result<()> {
+    watermark::clear(path);
+    match fs::remove_file(path).and_then(|()| sync_directory(&path.with_file_name("."))) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         done => done.with_context(|| format!("cannot remove {}", path.display())),
     }

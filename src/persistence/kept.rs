@@ -1,5 +1,8 @@
 //! Files that a node has gone on without, or with only a part of. No save replaces them. They are removed when a newer file
 //! supersedes them; of the others, the largest and the newest two stay.
+//!
+//! A file that was loaded in part, is damaged, or was put back or displaced by an operator is *pinned*: it is read-only,
+//! and no file supersedes it. Pinned files are counted apart, so that routine restarts do not push them out.
 
 use super::directory::{self, LATEST, is_log};
 use super::inspect::inspect;
@@ -54,11 +57,25 @@ pub(super) fn link(directory: &Path, name: &str) -> Result<Option<PathBuf>> {
     add(directory, name, true)
 }
 
-/// Does that for a file that was loaded in part. It becomes read-only, which says that no other one supersedes it.
+/// Pins a file, which also keeps its name.
 pub(super) fn pin(directory: &Path, name: &str) -> Result<Option<PathBuf>> {
-    let path = link(directory, name)?;
-    path.iter().try_for_each(|path| fs::set_permissions(path, Permissions::from_mode(0o400)))?;
-    Ok(path)
+    make_read_only(&directory.join(name));
+    link(directory, name)
+}
+
+/// Pins a file, which loses its name.
+pub(super) fn pin_aside(directory: &Path, name: &str) -> Result<Option<PathBuf>> {
+    make_read_only(&directory.join(name));
+    add(directory, name, false)
+}
+
+fn make_read_only(path: &Path) {
+    // A file that an operator has put there may belong to another user, which must not prevent the start.
+    if path.exists()
+        && let Err(error) = fs::set_permissions(path, Permissions::from_mode(0o400))
+    {
+        tracing::warn!(file = %path.display(), %error, "cannot protect this file: a newer one may replace it");
+    }
 }
 
 fn add(directory: &Path, name: &str, keeps_name: bool) -> Result<Option<PathBuf>> {
@@ -83,7 +100,8 @@ fn add(directory: &Path, name: &str, keeps_name: bool) -> Result<Option<PathBuf>
         true => fs::hard_link(directory.join(name), directory.join(&last))?,
         false => _ = directory::rename(directory, name, &last)?,
     }
-    let (kept, last) = (list(directory), directory.join(last));
+    let (mut kept, last) = (list(directory), directory.join(last));
+    kept.retain(|(_, about)| about.permissions().readonly() == new.permissions().readonly());
     let largest = kept.iter().rev().max_by_key(|(_, about)| about.len()).map(|(path, _)| path);
     for (path, _) in kept.iter().skip(NEWEST).filter(|it| Some(&it.0) != largest && it.0 != last) {
         tracing::warn!(file = %path.display(), "removing a file that was never loaded: newer ones are kept");

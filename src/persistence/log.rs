@@ -9,7 +9,7 @@ pub(crate) use file::LOG_ROOM_BYTES;
 
 use super::directory::{self, LATEST, LOG};
 use super::format::Rounds;
-use super::kept;
+use super::{kept, watermark};
 use crate::config::Setting;
 use crate::durable::{Draft, deferred};
 use crate::state::durability::replication::Outflow;
@@ -167,6 +167,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     /// Returns whether the log has all keys at the end of the node.
     fn run(mut self, runtime: &Runtime, scope: &'scope Scope<'scope, 'env>) -> bool {
         let server = self.server;
+        let mut last_saves = None;
         loop {
             let is_idle = self.file.as_ref().is_some_and(|it| it.round.1.elapsed() >= SECOND);
             let is_awaited = runtime.block_on(async {
@@ -182,8 +183,17 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             let alone =
                 (!is_wanted(server)).then(|| server.saves.writing.try_lock().ok()).flatten();
             let is_last = is_ending || alone.is_some();
-            if let Err(error) = self.write(is_awaited || is_last) {
-                self.give_up(&error);
+            // Without a new watermark, a snapshot would win over a log that is cut back to before that snapshot.
+            let saves = self.unnamed.is_none().then(|| server.saves.status().saves);
+            let has_saved = std::mem::replace(&mut last_saves, saves) != saves;
+            let sets_watermark = server.process.is_server() && (has_saved || is_last);
+            if sets_watermark {
+                self.outflow.rounds.mark();
+            }
+            match self.write(is_awaited || is_last || sets_watermark) {
+                Ok(()) if sets_watermark => self.set_watermark(),
+                Ok(()) => {}
+                Err(error) => self.give_up(&error),
             }
             if is_last {
                 return self.end(is_ending);
@@ -240,6 +250,14 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Records how far the file reaches, which must be synced.
+    fn set_watermark(&self) {
+        let file = self.file.as_ref().filter(|_| self.unnamed.is_none());
+        if let Some((file, directory)) = file.zip(self.server.saves.directory()) {
+            watermark::set(&directory.join(LOG), file.unix_ms());
+        }
     }
 
     /// Has the files removed that the log supersedes.

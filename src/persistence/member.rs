@@ -1,11 +1,12 @@
 //! The files of a member whose table has tenures: which of them it offers to the cluster, and what becomes of the others.
 
 use super::directory::{self, FINAL, LATEST, LOG};
-use super::inspect::{Inspected, inspect};
+use super::inspect::{Inspected, inspect, verify};
 use super::note::Note;
-use super::save::Content;
+use super::save::{Content, save};
 use super::{consume_final, has_final, kept, load, log, write_final};
 use crate::cluster::failover::tenures::Source;
+use crate::config::file::named_snapshot;
 use crate::state::Server;
 use anyhow::Result;
 use std::path::{Path, PathBuf};
@@ -54,7 +55,8 @@ pub(crate) fn find(directory: &Path) -> Result<Option<Found>> {
         (it.basis, is_exact, it.position, it.source == Source::Final, file.rounds.is_some())
     });
     let mut kept = kept::list(directory).into_iter();
-    Ok(newest.or_else(|| kept.find_map(|(path, _)| Found::of(inspect(&path).ok()?))))
+    let whole = |path: &Path| inspect(path).ok().filter(|file| verify(file).is_ok());
+    Ok(newest.or_else(|| kept.find_map(|(path, _)| Found::of(whole(&path)?))))
 }
 
 /// Prepares a member. With a file, it saves nothing until that is loaded or set aside.
@@ -111,6 +113,14 @@ pub(crate) fn save_estate(server: &Server, runtime: &tokio::runtime::Handle) -> 
     server.saves.is_suspended.store(true, Relaxed);
     if server.log.promised().is_some() && runtime.block_on(server.log.sync()) {
         tracing::info!("the log has all keys");
+        // As in Redis, a stop updates the file of backup jobs. Otherwise, putting their last copy back would change nothing.
+        if named_snapshot().is_some_and(Path::exists)
+            && server.process.is_alone()
+            && server.replication.estate.view().provenance.is_some_and(|it| !it.is_copy)
+            && let Err(error) = save(server, LATEST, Content::Estate, &|| Ok(()))
+        {
+            tracing::warn!("{error:#}; the previous snapshot stays");
+        }
         return Ok(());
     }
     write_final(server, Content::Estate).map(drop)

@@ -35,6 +35,11 @@ fn is_interrupted(directory: &Path) -> bool {
     fs::read_to_string(directory.join(MARK)).is_ok_and(|mark| mark == LOADING)
 }
 
+/// Records that a node has no part of a dump any more, so that its next keys are not flushed as such a part.
+pub(super) fn forget_interruption(directory: &Path) -> Result<()> {
+    if is_interrupted(directory) { directory::remove(directory, MARK) } else { Ok(()) }
+}
+
 /// Returns whether a node with this directory would look at the files, or has a part of them.
 pub(crate) fn is_due(directory: &Path, files: &RedisFiles) -> bool {
     is_interrupted(directory) || files.path().exists() && !directory.join(MARK).exists()

@@ -2,8 +2,8 @@
 
 use super::directory::{self, LATEST};
 use super::format::{Summary, Writer};
-use super::kept;
 use super::note::{self, Note};
+use super::{kept, manual, watermark};
 use crate::cluster::failover::tenures::Source;
 use crate::config::Setting;
 use crate::journal;
@@ -37,17 +37,22 @@ pub(super) fn save(
 ) -> Result<(Summary, Saved)> {
     let (directory, began) = (directory::of(server)?, Instant::now());
     let _writing = server.saves.writing.lock().unwrap_or_else(PoisonError::into_inner);
+    let path = directory.join(name);
     let save = || {
         let draft = directory::draft(directory, name)?;
         let written = write_file(server, &draft.file, content, check)?;
         if name == LATEST {
             kept::make_way(directory, &written.0.note)?;
         }
+        watermark::clear(&path);
         draft.commit()?;
+        if server.process.is_server() {
+            watermark::set(&path, written.0.unix_ms);
+            manual::publish(&path, &written.0);
+        }
         *server.saves.newest.lock() = Note::read(&written.0.note).map(|note| note.provenance);
         anyhow::Ok(written)
     };
-    let path = directory.join(name);
     let (summary, saved) = save().with_context(|| format!("cannot save {}", path.display()))?;
     let ms = began.elapsed().as_millis() as u64;
     tracing::info!(file = %path.display(), keys = summary.keys, bytes = saved.bytes, ms, "snapshot saved");

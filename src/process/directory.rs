@@ -12,9 +12,8 @@ use crate::config::file::{FILE, Logins};
 use crate::config::{Misuse, find, format_size};
 use crate::durable::{Draft, create_directory, deferred, reserve};
 use crate::membership::{ClusterKey, DataDir};
-use crate::persistence;
+use crate::persistence::{self, Lone};
 use anyhow::{Context, Result, bail};
-use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -47,7 +46,15 @@ pub(super) fn open(options: &Options, plan: &Plan) -> Result<Stored> {
     }
     plan.snapshot_dir.iter().try_for_each(|directory| check_room(options, directory))?;
     let is_alone = match &plan.data_dir {
-        Some(path) => prepare_alone(options, plan, path)?,
+        Some(path) => {
+            DataDir::repair_server(path, &node_directories(plan, path), !plan.join.is_empty())?;
+            let lone = prepare_alone(options, plan, path)?;
+            if let Some(root) = &plan.snapshot_dir {
+                let lone = lone.as_ref().filter(|_| plan.join.is_empty());
+                persistence::triage(root.as_ref(), &node_directories(plan, root), lone)?;
+            }
+            lone.is_some()
+        }
         None if has_own_key => true,
         None if plan.join.is_empty() => bail!(Misuse(
             "a server with --cluster-key-file needs --dir for the slot table, or --join".to_owned()
@@ -57,6 +64,12 @@ pub(super) fn open(options: &Options, plan: &Plan) -> Result<Stored> {
         )),
     };
     Ok(Stored { key, is_alone, is_private: is_alone && has_own_key })
+}
+
+/// Returns the subdirectories that the nodes of a server already have in one of its directories.
+fn node_directories(plan: &Plan, root: &str) -> Vec<PathBuf> {
+    let names = plan.members.iter().filter_map(|member| member.subdirectory.as_ref());
+    names.map(|name| Path::new(root).join(name)).filter(|path| path.exists()).collect()
 }
 
 /// Returns the cluster key. A server that is given none makes one, and keeps it for machines that join later.
@@ -97,8 +110,8 @@ pub(super) fn open_data(plan: &Plan, path: &str) -> Result<DataDir> {
     DataDir::open(path)
 }
 
-/// Returns whether the server with this data directory is alone, and prepares the directory if so.
-fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<bool> {
+/// Prepares the data directory of a server that is alone. Returns `None` if the server is not.
+fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<Option<Lone>> {
     let data = open_data(plan, path)?;
     reserve::open(data.path());
     let names = [NODE_DIR, STANDBY_DIR].map(|name| format!("{name}1"));
@@ -112,7 +125,7 @@ fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<bool> {
     if has_others || data.is_in_group()? || table.epoch == 0 && !plan.join.is_empty() {
         // The users are the cluster's from now on, even if the server is alone again one day.
         Logins::default().write(&data.path().join(LOGINS_FILE))?;
-        return Ok(false);
+        return Ok(None);
     }
     if table.epoch > 0 && plan.join.is_empty() {
         let stored = data.metadata()?.settings.remove("appendonly").map(|it| it.value);
@@ -140,10 +153,10 @@ fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<bool> {
         && data.metadata()?.users.is_none()
         && files.iter().all(|it| persistence::is_blank(it))
     {
-        files.iter().try_for_each(fs::remove_file).context("cannot remove an empty snapshot")?;
+        files.iter().try_for_each(|file| persistence::remove_file(file))?;
         nodes.iter().chain([&data]).try_for_each(DataDir::forget_cluster)?;
     }
-    Ok(true)
+    Ok(Some(Lone { table, nodes: ids }))
 }
 
 /// Removes the stored settings and users that the flags and files of a lone server replace.

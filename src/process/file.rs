@@ -2,7 +2,7 @@
 
 use super::options::{Options, Preset};
 use crate::config::file::{Content, FILE, File, Location, Saved, Values, has_open_default};
-use crate::config::{Config, PARAMS, Param, SavedPassword, Setting, read_text};
+use crate::config::{Config, PARAMS, Param, SavedPassword, Setting, find, read_text};
 use crate::dump::aof::RedisFiles;
 use crate::durable::create_directory;
 use crate::logging::{self, LEVELS};
@@ -94,6 +94,7 @@ pub(crate) fn adopt(location: Location, loaded: Loaded) -> Result<Options> {
         saved,
         unsaved,
         logins_record: Default::default(),
+        redis_dump: Mutex::default(),
     });
     Ok(loaded.options)
 }
@@ -176,6 +177,16 @@ pub(super) fn configure(config: &Config) -> Result<()> {
             config.set(param, value).map_err(Error::msg)?;
         }
     }
+    // Backup jobs ask for these two, and must not be sent to a dump of Redis that is never updated.
+    if let Some(path) = &at_start.named_snapshot {
+        for (name, value) in
+            [("dir", path.parent().map(Path::as_os_str)), ("dbfilename", path.file_name())]
+        {
+            if let Some((param, value)) = find(name.as_bytes()).zip(value) {
+                config.set(param, &value.to_string_lossy()).map_err(Error::msg)?;
+            }
+        }
+    }
     Ok(())
 }
 
@@ -184,8 +195,9 @@ pub(super) fn dump() -> Option<&'static RedisFiles> {
     FILE.get()?.at_start.dump.as_ref()
 }
 
-/// Loads those files into a lone node, or that of a server on its own, if it is due.
+/// Loads those files into a lone node, or that of a server on its own, if it is due. A file that was put back comes first.
 pub(super) fn load_dump(server: &Server) -> Result<()> {
+    persistence::load_pending(server)?;
     dump().map_or(Ok(()), |files| persistence::load_redis_files_once(server, files, read_appended))
 }
 

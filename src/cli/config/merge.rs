@@ -213,15 +213,18 @@ impl Merger<'_> {
         let is_server = self.role.get_name() == "server";
         if is_server {
             self.complete_server(&dir);
+            self.file.content.named_snapshot = Some(manual.path().to_owned());
         }
         if (self.is_lone_node() || is_server && !self.has("join")) && self.has("snapshot-dir") {
-            self.file.content.dump = Some(if manual.is_newer_than(&dump) { manual } else { dump });
+            // A server decides on its named snapshot when it checks its other files.
+            let is_manual = !is_server && manual.is_newer_than(&dump);
+            self.file.content.dump = Some(if is_manual { manual } else { dump });
             return;
         }
         // One file cannot hold the keys of a server that others may join.
         let is_member = ["join", "cluster-key-file", "data-dir"].iter().any(|name| self.has(name));
         if is_server && !is_member && self.get("snapshot-dir").is_none() {
-            self.file.content.manual_snapshot = Some(manual.path().to_owned());
+            self.file.content.saves_manually = true;
             self.file.content.dump = manual.path().is_file().then_some(manual);
         }
         if dump.path().is_file() && !persistence::is_used(&dir) {

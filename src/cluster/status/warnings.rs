@@ -61,7 +61,8 @@ impl Warning {
     pub(crate) const SLOTS_WAIT: &str = "slots_wait";
     const DISK_NEARLY_FULL: &str = "disk_nearly_full";
     const DISK_FAILING: &str = "disk_failing";
-    pub(crate) const KINDS: [&str; 12] = [
+    const OUTDATED_DUMP: &str = "outdated_dump";
+    pub(crate) const KINDS: [&str; 13] = [
         Self::VOTER_DOWN,
         Self::WRONG_JOIN,
         Self::MIXED_POLICIES,
@@ -74,6 +75,7 @@ impl Warning {
         Self::MIXED_DATABASES,
         Self::DISK_NEARLY_FULL,
         Self::DISK_FAILING,
+        Self::OUTDATED_DUMP,
     ];
 
     pub(crate) fn new(kind: &str, text: String) -> Self {
@@ -136,6 +138,16 @@ impl Warning {
             ),
         };
         Some(Warning::new(kind, format!("the disk at {nodes} {state}")))
+    }
+
+    /// Warns of a dump of Redis in the directory of this server.
+    pub(crate) fn of_redis_dump() -> Option<Self> {
+        let text = format!(
+            "{} is a file of Redis that this server does not update, so a backup of it is outdated: move it away once \
+             its keys are loaded, and use `larder backup`, or at a lone server the file that CONFIG GET dbfilename names",
+            crate::config::file::FILE.get()?.redis_dump.lock().as_ref()?.display()
+        );
+        Some(Warning::new(Self::OUTDATED_DUMP, text))
     }
 
     /// Warns of owners without a standby in sync.

@@ -38,7 +38,7 @@ impl Logins {
     }
 
     pub(crate) fn write(self, path: &Path) -> Result<()> {
-        if Logins::read(path)? == self {
+        if Logins::read(path).is_ok_and(|stored| stored == self) {
             Ok(())
         } else {
             deferred::replace(path, &serde_json::to_vec(&self)?)

@@ -223,10 +223,20 @@ impl DataDir {
         if self.is_superseded()? {
             return Ok(true);
         }
+        // A table in the file means that founding the group was not completed.
+        Ok(self.has_entered_group() && self.read_table()?.is_none())
+    }
+
+    pub(in crate::membership) fn has_entered_group(&self) -> bool {
         let bytes = std::fs::read(self.group_dir().join(VOTER)).unwrap_or_default();
         let identity = serde_json::from_slice::<VoterIdentity>(&bytes);
-        // A table in the file means that founding the group was not completed.
-        Ok(identity.is_ok_and(|identity| identity.group != 0) && self.read_table()?.is_none())
+        identity.is_ok_and(|identity| identity.group != 0)
+    }
+
+    /// Reads all files of the voter.
+    pub(in crate::membership) fn check_voter(&self) -> Result<()> {
+        let directory = VoterDir::open(self, self.member_id()?)?;
+        if directory.group() == 0 { Ok(()) } else { directory.read().map(drop) }
     }
 }
 

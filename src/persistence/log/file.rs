@@ -161,6 +161,11 @@ impl LogFile {
         self.marked_bytes > 0
     }
 
+    /// Returns the time of its last state that could be loaded.
+    pub(super) fn unix_ms(&self) -> u64 {
+        self.mark.unix_ms
+    }
+
     pub(super) fn note(&self) -> Option<Note> {
         Note::read(&note::join(&self.pieces))
     }
