@@ -2,3 +2,4 @@
 
 pub(super) mod atomicity;
 pub(crate) mod ledger;
+pub(super) mod note;

@@ -5,6 +5,7 @@ use super::notes::Kind;
 use crate::cluster::failover::tenures::Provenance;
 use crate::journal::{Damaged, frame};
 use crate::state::fields::{number, split};
+use crate::state::transactions::note::Note;
 use crate::stats::now_us;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -70,17 +71,15 @@ impl State {
                 [id, _] => (kind, number(id)?, 0),
                 _ => return None,
             },
-            _ if kind == Kind::Ledger as u8 => match split(note)?[..] {
-                [b"runs", _] => (kind, 0, 0),
-                [b"part", id, ..] => (kind, number(id)?, 1),
-                [b"end", id] => {
-                    frames.remove(&(kind, number(id)?, 2));
-                    return frames.remove(&(kind, number(id)?, 1)).map(drop);
+            _ if kind == Kind::Ledger as u8 => match Note::parse(note)? {
+                Note::Runs(_) => (kind, 0, 0),
+                Note::Part(part) => (kind, part.id, 1),
+                Note::Commit { id, .. } if frames.contains_key(&(kind, id, 1)) => (kind, id, 2),
+                Note::Commit { .. } => return None,
+                Note::End { id } => {
+                    frames.remove(&(kind, id, 2));
+                    return frames.remove(&(kind, id, 1)).map(drop);
                 }
-                [_, id, _] if frames.contains_key(&(kind, number(id)?, 1)) => {
-                    (kind, number(id)?, 2)
-                }
-                _ => return None,
             },
             _ => return None,
         };

@@ -1,12 +1,4 @@
-//! The prepared branches in the stream to a standby, which goes on with them if it takes over. The notes:
-//!
-//! ```text
-//! runs run*                                     the owner answers for these
-//! part id commit epoch slots time steps keys    `keys` are the originals, by database and name
-//! commit id commit                              before each answer to another party
-//! applied id commit                             in one round with its writes
-//! end id
-//! ```
+//! The prepared branches in the stream to a standby, which goes on with them if it takes over.
 
 use super::locks::Slots;
 use super::work::{Step, Work};
@@ -17,6 +9,7 @@ use crate::journal::shifted;
 use crate::resp::{Args, ArgsBuf, Proto};
 use crate::state::clients::client::Client;
 use crate::state::fields::{join, number, split};
+use crate::state::transactions::note::{Note, Part};
 use crate::store::DATABASES_MAX;
 use std::time::Duration;
 
@@ -67,27 +60,20 @@ fn decode_step(bytes: &[u8], lookup: Lookup) -> Option<Step> {
     })
 }
 
-fn encode_part(id: &[u8], commit: &[u8], branch: &Branch) -> Vec<u8> {
+fn encode_part(id: u64, commit: &[u8], branch: &Branch) -> Vec<u8> {
     let none = Work::default();
     let work = branch.work.as_deref().unwrap_or(&none);
-    let [epoch, time] = [branch.epoch, work.now.unwrap_or(0)].map(u64::to_le_bytes);
     let steps = join(work.steps.iter().filter_map(encode_step));
     let keys = work.originals.keys().chain(&work.missing);
     let keys = join(keys.map(|(db, name)| [&[*db][..], &name[..]].concat()));
-    join([
-        &b"part"[..],
-        id,
-        commit,
-        &epoch[..],
-        &branch.slots.encode()[..],
-        &time[..],
-        &steps[..],
-        &keys[..],
-    ])
+    let slots = &branch.slots.encode();
+    let time = work.now.unwrap_or(0);
+    Note::Part(Part { id, commit, epoch: branch.epoch, slots, time, steps: &steps, keys: &keys })
+        .encode()
 }
 
-fn decode_part(fields: &[&[u8]], shift_ms: i64, lookup: Lookup) -> Option<Branch> {
-    let &[commit, epoch, slots, time, steps, keys] = fields else { return None };
+fn decode_part(part: Part<'_>, shift_ms: i64, lookup: Lookup) -> Option<Branch> {
+    let Part { commit, epoch, slots, time, steps, keys, .. } = part;
     let key = |key: &[u8]| Some((database(*key.first()?)?, key[1..].to_vec()));
     let work = Work {
         steps: split(steps)?
@@ -95,12 +81,12 @@ fn decode_part(fields: &[&[u8]], shift_ms: i64, lookup: Lookup) -> Option<Branch
             .map(|step| decode_step(step, lookup))
             .collect::<Option<_>>()?,
         missing: split(keys)?.into_iter().map(key).collect::<Option<_>>()?,
-        now: Some(number(time)?).filter(|&time| time != 0).map(|time| shifted(time, shift_ms)),
+        now: (time != 0).then(|| shifted(time, shift_ms)),
         ..Work::default()
     };
     Some(Branch {
         client: Client::inner(0),
-        epoch: number(epoch)?,
+        epoch,
         slots: Slots::decode(slots),
         locked_ms: None,
         sealed_ms: None,
@@ -150,12 +136,13 @@ impl State {
         let Some(commit) = branch.commit.as_ref().filter(|commit| commit.has_others()) else {
             return;
         };
-        let id = &id.to_le_bytes()[..];
         notes(&|| match news {
             News::Prepared => encode_part(id, &commit.encode(), branch),
-            News::Changed if branch.is_applied => join([&b"applied"[..], id, &commit.encode()[..]]),
-            News::Changed => join([&b"commit"[..], id, &commit.encode()[..]]),
-            News::Ended => join([&b"end"[..], id]),
+            News::Changed => {
+                Note::Commit { id, commit: &commit.encode(), is_applied: branch.is_applied }
+                    .encode()
+            }
+            News::Ended => Note::End { id }.encode(),
         });
     }
 }
@@ -166,7 +153,7 @@ impl Ledger {
         let is_lent = |branch: &Branch| branch.is_applying() && branch.work.is_none();
         let mut state = self.state.lock();
         let runs = join(state.runs.iter().map(|run| run.to_le_bytes()));
-        notes(&|| join([&b"runs"[..], &runs[..]]));
+        notes(&|| Note::Runs(&runs).encode());
         state.notes = Some(notes);
         for &id in state.branches.keys() {
             state.note(id, News::Prepared);
@@ -182,32 +169,31 @@ impl Ledger {
 
     /// Applies a note at a standby. Returns `None` if it is invalid. No shard may be locked.
     pub(crate) fn apply_note(&self, note: &[u8], shift_ms: i64, lookup: Lookup) -> Option<()> {
-        match split(note)?[..] {
-            [b"runs", runs] => {
+        match Note::parse(note)? {
+            Note::Runs(runs) => {
                 self.state.lock().inherited_runs =
                     split(runs)?.into_iter().map(number).collect::<Option<_>>()?;
             }
-            [b"part", id, ref fields @ ..] => {
-                let (id, mut branch) = (number(id)?, decode_part(fields, shift_ms, lookup)?);
+            Note::Part(part @ Part { id, .. }) => {
+                let mut branch = decode_part(part, shift_ms, lookup)?;
                 self.keep_originals(id, &mut branch);
                 self.state.lock().inherited.insert(id, branch);
             }
-            [verb @ (b"commit" | b"applied"), id, commit] => {
-                let (id, commit) = (number(id)?, Commit::decode(commit)?);
+            Note::Commit { id, commit, is_applied } => {
+                let commit = Commit::decode(commit)?;
                 // Its whole state may still be to come.
                 if let Some(branch) = self.state.lock().inherited.get_mut(&id) {
-                    (branch.commit, branch.is_applied) = (Some(commit), verb == b"applied");
+                    (branch.commit, branch.is_applied) = (Some(commit), is_applied);
                     if branch.is_applied {
                         branch.work = None;
                         self.hold_expiry(id, None);
                     }
                 }
             }
-            [b"end", id] => {
-                self.state.lock().inherited.remove(&number(id)?);
-                self.hold_expiry(number(id)?, None);
+            Note::End { id } => {
+                self.state.lock().inherited.remove(&id);
+                self.hold_expiry(id, None);
             }
-            _ => return None,
         }
         Some(())
     }
