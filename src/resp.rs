@@ -1,6 +1,7 @@
 //! Converts bytes to requests, and replies to bytes, in RESP2 and RESP3. Knows no command.
 
 mod args;
+mod code;
 mod decode;
 mod frame;
 mod output;
@@ -11,6 +12,7 @@ mod socket;
 
 pub use args::{Args, ArgsBuf};
 pub(crate) use args::{EXEC, MULTI, encode};
+pub(crate) use code::{Cause, DISCARDED, ErrorCode, why_discarded};
 pub(crate) use decode::split_inline;
 pub use decode::{Decoded, Decoder, Expected, Limits, ProtocolError};
 pub use frame::{BadReply, Framer};

@@ -8,7 +8,7 @@ use memchr::memmem;
 use redis_protocol::error::RedisProtocolError;
 use redis_protocol::{resp2, resp3};
 
-use crate::resp::parse_int;
+use crate::resp::{ErrorCode, parse_int};
 
 /// Bounds the recursion; no command's reply is nested so deeply.
 const MAX_DEPTH: usize = 64;
@@ -56,7 +56,7 @@ impl Reply {
 pub(crate) fn advice(error: &[u8]) -> Option<&'static str> {
     let advice =
         "Give the password with --password or in LARDER_PASSWORD, and any user name with --user.";
-    error.starts_with(b"NOAUTH").then_some(advice)
+    (ErrorCode::of(error) == ErrorCode::NoAuth).then_some(advice)
 }
 
 /// Returns the text of an error, followed by advice if there is any.

@@ -4,7 +4,7 @@
 use super::blocking;
 use crate::command::{Context, Found, flag, stored_bytes};
 use crate::config::Setting;
-use crate::resp::{Args, Error, Reply};
+use crate::resp::{Args, Error, ErrorCode, Reply};
 use crate::state::{Server, Session};
 use crate::stats::Event;
 use crate::store::Keyspace;
@@ -27,7 +27,7 @@ pub(super) fn check_write(server: &Server, session: &Session, found: Found) -> R
         return Ok(());
     }
     match server.check_writable() {
-        Err(error) if !session.is_import() || error.code() == "MISCONF" => Err(error),
+        Err(error) if !session.is_import() || error.kind() == ErrorCode::Misconf => Err(error),
         _ => Ok(()),
     }
 }

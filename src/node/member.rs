@@ -2,7 +2,7 @@
 
 use crate::cluster::{ClusterHandle, Entered, Fences, Refusal, now_ms, slot_of};
 use crate::command::{Found, Group, Route, flag, slot_is_moving};
-use crate::resp::{Args, Error};
+use crate::resp::{Args, Error, ErrorCode};
 use crate::server::{Server, Session};
 use crate::state::LOADING;
 use std::sync::Arc;
@@ -239,7 +239,7 @@ impl Member {
         let Some((slot, why)) = refused else { return Ok(is_any_here) };
         let error = self.refusal(session, slot, why);
         // The node of the other channels would refuse these, so a redirection would not help.
-        let is_apart = is_any_here && error.code() == "MOVED";
+        let is_apart = is_any_here && error.kind() == ErrorCode::Moved;
         Err(if is_apart { Error::CROSS_SLOT } else { error })
     }
 

@@ -4,7 +4,7 @@ use super::admission::{self, Admitted, Obstacle};
 use super::member::LeaseGuard;
 use super::{Node, intake, locked, prefetch, transaction};
 use crate::command::{Found, Group, flag, queued};
-use crate::resp::{Args, Error, Reply};
+use crate::resp::{Args, Error, ErrorCode, Reply};
 use crate::server::replicas;
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
 use crate::store::{Keyspace, LockSet, Policy};
@@ -213,7 +213,7 @@ impl Node {
             };
             if let Err(error) = admitted {
                 if call.session.reads_replicas
-                    && error.code() == "MOVED"
+                    && error.kind() == ErrorCode::Moved
                     && let Some(relay) = &self.relay
                     && let Some(outcome) = relay.read(call, found, *args)
                 {

@@ -13,6 +13,7 @@ use crate::command::scripting::library;
 use crate::config::{Setting, format_size};
 use crate::dump::aof::RedisFiles;
 use crate::dump::rdb::{Key, Reader, Record};
+use crate::resp::ErrorCode;
 use crate::slot::SlotSet;
 use crate::state::Server;
 use crate::store::{DATABASES_MAX, Policy};
@@ -212,7 +213,7 @@ fn restore(server: &Server, replay: &mut Replay, key: &Key) -> Result<bool> {
     ];
     match replay.execute(server, key.db as u8, &words) {
         Ok(()) => Ok(true),
-        Err(error) if error.text().starts_with("OOM") => Ok(false),
+        Err(error) if error.kind() == ErrorCode::Oom => Ok(false),
         Err(error) => bail!("{}", error.text()),
     }
 }

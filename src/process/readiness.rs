@@ -9,6 +9,7 @@ use crate::durable::deferred;
 use crate::logging::{self, say};
 use crate::net::StdStream;
 use crate::persistence;
+use crate::resp::ErrorCode;
 use crate::server::{Running, Server};
 use crate::state::Phase;
 use std::future::pending;
@@ -193,7 +194,7 @@ async fn reconnected(coordinator: &Running, cluster: &ClusterHandle) {
         stream.write_all(b"DBSIZE\r\n").await?;
         stream.shutdown().await?;
         stream.read_to_end(&mut reply).await?;
-        std::io::Result::Ok(reply.starts_with(b"-CLUSTERDOWN"))
+        std::io::Result::Ok(ErrorCode::of_reply(&reply) == Some(ErrorCode::ClusterDown))
     };
     if cluster.cluster_view().table.has_readmitted() {
         let deadline = Instant::now() + PATIENCE;

@@ -3,6 +3,7 @@
 use super::options::Options;
 use crate::cluster::metadata::Edit;
 use crate::config::{Misuse, PARAMS};
+use crate::resp::ErrorCode;
 use crate::server::{Role, Server};
 use anyhow::{Result, bail};
 use std::sync::Arc;
@@ -51,7 +52,7 @@ pub(super) async fn submit(server: Arc<Server>) {
         for attempt in 1..=ATTEMPTS_MAX {
             let edit = Edit::Flag(name.clone(), value.clone());
             let Ok(Err(error)) = metadata.submit(edit).await else { break };
-            if attempt == ATTEMPTS_MAX || error.starts_with("ERR") {
+            if attempt == ATTEMPTS_MAX || matches!(ErrorCode::of(&error), ErrorCode::Err(_)) {
                 tracing::warn!(error, "--{name} has no effect: the cluster keeps its value");
                 break;
             }

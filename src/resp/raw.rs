@@ -1,12 +1,12 @@
 //! Parses and writes replies that are kept as bytes, such as those of other servers.
 
-use crate::resp::{Error, Framer, Output, Proto, Reply, parse_int};
+use crate::resp::{Error, ErrorCode, Framer, Output, Proto, Reply, parse_int};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::ops::Range;
 
 /// Returns whether the reply is the error of a node that is busy with a script.
 pub(crate) fn is_busy(reply: &[u8]) -> bool {
-    reply.starts_with(b"-BUSY ")
+    ErrorCode::of_reply(reply) == Some(ErrorCode::Busy)
 }
 
 /// Returns an error as a reply.

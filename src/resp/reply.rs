@@ -1,6 +1,6 @@
 //! Writes one reply in the client's protocol version, and the errors that replies carry.
 
-use super::Output;
+use super::{DISCARDED, ErrorCode, Output};
 use crate::collections::double;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
@@ -56,7 +56,7 @@ impl Error {
     /// Returns the reply to an EXEC that is refused for this reason.
     pub fn aborting_exec(&self) -> Self {
         let reason = self.0.strip_prefix(b"ERR ").unwrap_or(&self.0);
-        Error::from_parts(&[b"EXECABORT Transaction discarded because of: ", reason])
+        Error::from_parts(&[DISCARDED.as_bytes(), reason])
     }
 
     /// The options contradict each other, or one is unknown.
@@ -99,6 +99,11 @@ impl Error {
     pub fn code(&self) -> &str {
         let end = self.0.iter().position(|&b| b == b' ').unwrap_or(self.0.len());
         std::str::from_utf8(&self.0[..end]).unwrap_or("ERR")
+    }
+
+    /// Returns the code, parsed.
+    pub(crate) fn kind(&self) -> ErrorCode {
+        ErrorCode::of(&self.0)
     }
 }
 

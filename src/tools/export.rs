@@ -11,6 +11,7 @@ use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
 use crate::durable::Draft;
 use crate::logging::print_line;
+use crate::resp::{Cause, ErrorCode};
 use crate::slot::SLOTS;
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::{self, File};
@@ -74,14 +75,14 @@ pub(crate) fn receive(
             Some(Reply::Status(json)) if json.starts_with(b"{") => {
                 return Ok(serde_json::from_slice(&json)?);
             }
-            Some(Reply::Error(text)) if text.starts_with(b"ERR unknown command") => {
+            Some(Reply::Error(text))
+                if ErrorCode::of(&text) == ErrorCode::Err(Cause::UnknownCommand) =>
+            {
                 bail!(
                     "{addr} is not Larder, or rename-command has removed LARDER: use `redis-cli --rdb`"
                 )
             }
-            Some(Reply::Error(text))
-                if text.starts_with(b"ERR unknown") || text.starts_with(b"ERR syntax") =>
-            {
+            Some(Reply::Error(text)) if ErrorCode::of(&text).is_unsupported() => {
                 bail!("{addr} runs an earlier release, or rename-command has removed SYNC there")
             }
             Some(Reply::Error(text)) => {

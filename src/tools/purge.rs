@@ -9,6 +9,7 @@ use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
 use crate::inspect::keys::shown;
 use crate::logging::{print_line, warn};
+use crate::resp::ErrorCode;
 use anyhow::{Context, Result, bail, ensure};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -89,7 +90,7 @@ fn ask(connection: &mut Connection, pattern: &[u8], cursor: &[u8], is_dry: bool)
     let words = words.into_iter().chain(is_dry.then_some(&b"DRYRUN"[..]));
     connection.send(&words.map(<[u8]>::to_vec).collect::<Vec<_>>())?;
     match connection.receive()?.context(closed)? {
-        Reply::Error(text) if text.starts_with(b"ERR unknown") => {
+        Reply::Error(text) if ErrorCode::of(&text).is_unknown() => {
             bail!("{addr} does not know LARDER PURGE: upgrade it if it is Larder")
         }
         Reply::Error(text) => {

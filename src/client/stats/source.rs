@@ -8,6 +8,7 @@ use super::super::connection::Connection;
 use super::super::reply::{self, Reply};
 use super::info;
 use crate::report::Statistics;
+use crate::resp::{Cause, ErrorCode};
 
 /// The statistics of a server.
 pub(super) struct Answer {
@@ -68,7 +69,7 @@ fn made_of_info(connection: &mut Connection) -> Result<Answer> {
 /// Returns whether the error means that the server does not know the command.
 fn is_unknown(reply: &Reply) -> bool {
     let Reply::Error(text) = reply else { return false };
-    text.starts_with(b"ERR unknown command") || text.starts_with(b"ERR unknown subcommand")
+    matches!(ErrorCode::of(text), ErrorCode::Err(Cause::UnknownCommand | Cause::UnknownSubcommand))
 }
 
 fn text(addr: &str, reply: &Reply) -> Result<String> {

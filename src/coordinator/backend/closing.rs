@@ -2,6 +2,7 @@
 //! (`state/leases.rs` is the node's side).
 
 use super::handshake::text_of;
+use crate::resp::ErrorCode;
 use crate::resp::raw::elements;
 use bytes::BytesMut;
 use std::collections::BTreeMap;
@@ -32,7 +33,7 @@ impl Unlinks {
     pub(crate) fn note(&mut self, replies: &[BytesMut]) {
         let asked: Vec<_> = self.0.drain(..replies.len()).collect();
         for ((link, closed), reply) in asked.into_iter().zip(replies) {
-            if reply.starts_with(b"-TRYAGAIN") {
+            if ErrorCode::of_reply(&reply) == Some(ErrorCode::TryAgain) {
                 self.0.push((link, closed));
             } else {
                 closed.send(()).ok();

@@ -20,7 +20,7 @@ use super::settings::Settings;
 use crate::cluster::NodeId;
 use crate::config::Setting;
 use crate::net::Stream;
-use crate::resp::Proto;
+use crate::resp::{ErrorCode, Proto};
 use crate::server::descriptors::Purpose;
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Server, sleep, sleep_to_multiple, spawn_punctual};
@@ -475,7 +475,7 @@ impl Control {
                     has_leases = false;
                     self.come_up(false);
                 }
-                b'-' if has_leases && text.starts_with("TRYAGAIN") => {}
+                b'-' if has_leases && ErrorCode::of(&text) == ErrorCode::TryAgain => {}
                 b'-' if !self.is_up() => bail!("it answers: {text}"),
                 // Any answer shows that the node is up.
                 _ => {}

@@ -1,7 +1,7 @@
 //! Opens connections to other servers within the limit of descriptors, and reports when either end has no room.
 
 use crate::net::Stream;
-use crate::resp::Error;
+use crate::resp::{Cause, Error, ErrorCode};
 use crate::server::descriptors::Purpose;
 use crate::state::TOO_MANY_CLIENTS;
 use anyhow::{Context, Result};
@@ -43,7 +43,7 @@ pub(crate) async fn dial(addr: &str, purpose: Purpose) -> Result<Stream> {
 
 /// Returns whether an error reply means that the server has reached its `maxclients`.
 pub(crate) fn is_full(text: &str) -> bool {
-    text.starts_with("ERR max number of clients")
+    ErrorCode::of(text) == ErrorCode::Err(Cause::MaxClients)
 }
 
 /// Returns the error for a client whose own connection to a node has failed, if that was for lack of room.

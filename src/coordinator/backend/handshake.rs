@@ -7,7 +7,7 @@ use crate::cluster::{Epoch, NodeId, Secret};
 use crate::net::Stream;
 use crate::resp::Socket;
 use crate::resp::raw::is_busy;
-use crate::resp::{ArgsBuf, Error, Proto};
+use crate::resp::{ArgsBuf, Error, ErrorCode, Proto};
 use crate::server::descriptors::Purpose;
 use crate::server::{sleep, timeout};
 use crate::store::DATABASES;
@@ -171,7 +171,7 @@ async fn open(stream: &mut Stream, opening: &Opening<'_>) -> Result<u64> {
         let reply = exchange(stream, &[words.to_vec()]).await?.swap_remove(0);
         match (reply[0], text_of(&reply)) {
             // A request of the previous connection is still being executed, or the node waits for the control link.
-            (b'-', text) if text.starts_with("TRYAGAIN") => sleep(OPEN_PAUSE).await,
+            (b'-', text) if ErrorCode::of(&text) == ErrorCode::TryAgain => sleep(OPEN_PAUSE).await,
             (b'-', text) if is_full(&text) => bail!(Full::There),
             (b'-', text) => bail!("it answers: {text}"),
             _ => return Ok(generation),
@@ -191,8 +191,8 @@ async fn say(stream: &mut Stream, requests: &[Vec<&[u8]>]) -> Result<()> {
         match (reply[0], request[0]) {
             (b'-', b"CLIENT") => {}
             // A redis-server that runs a script is up. Clients should get this error, too.
-            (b'-', b"PING") if text.starts_with("BUSY") => {}
-            (b'-', _) if text.starts_with("NOAUTH") => {
+            (b'-', b"PING") if ErrorCode::of(&text) == ErrorCode::Busy => {}
+            (b'-', _) if ErrorCode::of(&text) == ErrorCode::NoAuth => {
                 bail!("it asks for a password: give one with --node-password-file")
             }
             (b'-', _) => bail!("it answers: {text}"),

@@ -10,7 +10,7 @@ use super::settings::{NodePassword, PasswordFile, Settings};
 use crate::cluster::{Asked, NodeId, Secret, Versions};
 use crate::net::Stream;
 use crate::resp::Socket;
-use crate::resp::{ArgsBuf, parse_int};
+use crate::resp::{ArgsBuf, ErrorCode, parse_int};
 use crate::state::PROCESS_SECRET;
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::BytesMut;
@@ -117,7 +117,7 @@ enum Refusal {
 
 /// Returns whether an error means that the command or subcommand is unknown.
 pub(crate) fn is_unknown(text: &str) -> bool {
-    text.starts_with("ERR unknown")
+    ErrorCode::of(text).is_unknown()
 }
 
 /// Logs in. Returns whether the node runs Larder.
@@ -164,7 +164,9 @@ pub(crate) async fn log_in(
                     bail!("it asks for a password: give one with --node-password-file")
                 }
                 Err(Refusal::Challenge(text)) if is_unknown(&text) => Ok(false),
-                Err(Refusal::Challenge(text)) if text.starts_with("NOAUTH") => Ok(true),
+                Err(Refusal::Challenge(text)) if ErrorCode::of(&text) == ErrorCode::NoAuth => {
+                    Ok(true)
+                }
                 Err(Refusal::Challenge(text)) => bail!("it answers: {text}"),
             }
         }
@@ -210,7 +212,7 @@ impl Handshake<'_> {
             Err(Refusal::Proof(text)) => return Ok(Err(text)),
             Err(Refusal::Challenge(text)) => text,
         };
-        let lacks_proofs = is_unknown(&text) || text.starts_with("NOAUTH");
+        let lacks_proofs = is_unknown(&text) || ErrorCode::of(&text) == ErrorCode::NoAuth;
         file.allow_sending(addr, (!lacks_proofs).then_some(&text))?;
         if let NodeResponse::Error(text) = self.ask(&["AUTH", password]).await? {
             return Ok(Err(text));

@@ -27,7 +27,9 @@ use crate::coordinator::plan::{Part, Stop, one_slot};
 use crate::coordinator::router::Router;
 use crate::coordinator::transaction::txn::Mode;
 use crate::resp::raw::{elements, encode_error, is_busy, text};
-use crate::resp::{Args, EXEC, Error, MULTI, Output, Proto, Reply, encode, is_nothing};
+use crate::resp::{
+    Args, EXEC, Error, ErrorCode, MULTI, Output, Proto, Reply, encode, is_nothing, why_discarded,
+};
 use crate::server::{Call, Client, Outcome, sleep, timeout};
 use crate::state::{Awaited, Ended, colocation};
 use crate::stats::Timestamp;
@@ -112,7 +114,7 @@ impl Coordinator {
 /// Returns the error of the command itself, if a node has refused the transaction around it. Other replies stay
 /// unchanged.
 fn own_error(reply: Bytes) -> Bytes {
-    let Some(reason) = reply.strip_prefix(b"-EXECABORT Transaction discarded because of: ") else {
+    let Some(reason) = why_discarded(&reply) else {
         return reply;
     };
     // The error code, which consists of capital letters, is omitted only if it is ERR.
@@ -333,7 +335,9 @@ impl Waiting {
                 };
                 let key = asks_type.then(|| self.blocked.request.key(number));
                 let (element, has_come) = self.ask(node, key, request.args()).await;
-                let is_other = has_waited && !has_come && element.starts_with(b"-WRONGTYPE");
+                let is_other = has_waited
+                    && !has_come
+                    && ErrorCode::of_reply(&element) == Some(ErrorCode::WrongType);
                 // With two keys, the error may be about either. The request has changed nothing, so it can be repeated.
                 let keys = || self.found.row.keys.positions(request.args()).count();
                 if asks_type || !is_other || keys() == 1 {

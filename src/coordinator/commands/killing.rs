@@ -6,7 +6,7 @@ use crate::command::Found;
 use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::Planned;
-use crate::resp::Args;
+use crate::resp::{Args, ErrorCode};
 use crate::server::{Call, Outcome};
 use crate::state::Atomicity;
 use std::time::Duration;
@@ -30,8 +30,10 @@ impl Coordinator {
             Ok(answers) => answers.unwrap_or_default(),
             Err(outcome) => return outcome,
         };
-        let starting = |code: &[u8]| answers.iter().find(|answer| answer.reply.starts_with(code));
-        let Some(answer) = starting(b"+").or_else(|| starting(b"-BUSY")) else {
+        let killed = answers.iter().find(|answer| answer.reply.starts_with(b"+"));
+        let busy =
+            || answers.iter().find(|it| ErrorCode::of_reply(&it.reply) == Some(ErrorCode::Busy));
+        let Some(answer) = killed.or_else(busy) else {
             return self.distribute(call, found, args);
         };
         call.answer(|_, reply| {

@@ -5,8 +5,8 @@ use super::queue::{Expected, InFlight, Queue};
 use super::tracker::Tracker;
 use super::withholding::Withholding;
 use crate::net::Stream;
-use crate::resp::Framer;
 use crate::resp::raw::is_busy;
+use crate::resp::{ErrorCode, Framer, why_discarded};
 use crate::server::failure::Failure;
 use crate::server::{Server, sleep};
 use crate::state::HANDED_BACK;
@@ -46,9 +46,6 @@ const WRITTEN_PER_TURN: usize = 1 << 20;
 /// A queue with room for more in-flight requests than this is freed after a burst, but not sooner than this.
 const IN_FLIGHT_KEPT: usize = 1024;
 const BURST: Duration = Duration::from_millis(500);
-
-/// Prefixes of out-of-memory errors, for a command and for EXEC.
-const OOM_REPLIES: [&[u8]; 2] = [b"-OOM ", b"-EXECABORT Transaction discarded because of: OOM "];
 
 /// Returns the error for a request that may have run in another database than its own.
 fn unselected() -> Failure {
@@ -125,14 +122,15 @@ impl Wire {
     /// Records errors of the node that matter for later requests.
     #[cold]
     fn note_error(&self, reply: &[u8], now: Timestamp) {
-        let is_busy = is_busy(reply);
-        if is_busy || reply.starts_with(b"-NOSCRIPT ") {
+        let code = ErrorCode::of_reply(reply);
+        let is_busy = code == Some(ErrorCode::Busy);
+        if is_busy || code == Some(ErrorCode::NoScript) {
             self.refused_script.set(true);
         }
         if is_busy {
             self.queue.borrow_mut().note_busy(true);
         }
-        if OOM_REPLIES.iter().any(|start| reply.starts_with(start)) {
+        if why_discarded(reply).map(ErrorCode::of).or(code) == Some(ErrorCode::Oom) {
             self.refused_oom.set(Some(now));
         }
     }

@@ -3,7 +3,7 @@
 use crate::collections::Kind;
 use crate::command::stream_id;
 use crate::resp::raw::{elements, first_id, int, text};
-use crate::resp::{ArgsBuf, is_nothing};
+use crate::resp::{ArgsBuf, Cause, ErrorCode, is_nothing};
 use crate::state::Awaited;
 use bytes::BytesMut;
 
@@ -39,7 +39,10 @@ pub(crate) fn clients(awaited: &Awaited, replies: &[BytesMut]) -> usize {
 
 /// Returns whether a consumer group has not got the last entry of its stream, or is lost. `None` if that is unknown.
 fn has_news(name: &[u8], groups: &[u8], last: &[u8]) -> Option<bool> {
-    if groups.starts_with(b"-ERR no such key") || groups.starts_with(b"-WRONGTYPE") {
+    if matches!(
+        ErrorCode::of_reply(groups),
+        Some(ErrorCode::Err(Cause::NoSuchKey) | ErrorCode::WrongType)
+    ) {
         return Some(true);
     }
     let mut all = elements(groups)?.into_iter().map(|at| &groups[at]);

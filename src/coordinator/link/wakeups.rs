@@ -6,8 +6,8 @@
 use super::blocked::{BlockedLink, PAUSE, Request};
 use super::polling;
 use super::waiters::{Blocked, Waiter};
-use crate::resp::ArgsBuf;
 use crate::resp::Socket;
+use crate::resp::{ArgsBuf, ErrorCode};
 use crate::server::sleep;
 use crate::state::Awaited;
 use anyhow::Result;
@@ -127,7 +127,7 @@ impl BlockedLink {
 
     /// Handles the reply to a request for a notification.
     pub(super) fn take_await(&self, number: u64, reply: &[u8]) {
-        if reply.starts_with(b"-ERR unknown") {
+        if ErrorCode::of_reply(reply).is_some_and(ErrorCode::is_unknown) {
             self.waiters.must_poll.set(true);
         } else if reply.starts_with(b"-") {
             self.side.repeat_later(Request::Await(number), PAUSE);

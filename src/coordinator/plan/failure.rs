@@ -1,8 +1,8 @@
 //! The error for a transaction that not all nodes have executed. If nothing was executed, it is a node's own error,
 //! such as EXECABORT; otherwise, it lists which commands ran on which node.
 
-use crate::resp::Error;
 use crate::resp::raw::encode_error;
+use crate::resp::{DISCARDED, Error};
 use crate::server::failure::{Failure, NodeReply};
 use bytes::Bytes;
 
@@ -107,7 +107,7 @@ impl PartReport<'_> {
 fn reason(error: &[u8]) -> String {
     let text = String::from_utf8_lossy(error.get(1..).unwrap_or_default());
     let text = text.trim_end().trim_end_matches('.');
-    let text = text.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(text);
+    let text = text.strip_prefix(DISCARDED).unwrap_or(text);
     text.strip_prefix("ERR ").unwrap_or(text).to_owned()
 }
 

@@ -4,7 +4,7 @@ use super::merge::{Join, joined, merged};
 use super::transaction::{self, Execute, Transaction};
 use crate::command::Found;
 use crate::resp::raw::encode_error;
-use crate::resp::{Error, Output, Proto};
+use crate::resp::{Error, ErrorCode, Output, Proto};
 use crate::server::failure::{NodeReply, is_refused};
 use crate::server::{Call, Client, Replies};
 use crate::state::Receipt;
@@ -222,7 +222,10 @@ impl Gather {
     fn bound(&mut self, reply: NodeReply) -> NodeReply {
         let (bytes, bytes_max) = &mut self.values;
         if let Sink::Client(_, Join::Combine { .. }) = &self.sink {
-            if reply.as_ref().is_ok_and(|reply| reply.starts_with(b"-TOOLARGE ")) {
+            if reply
+                .as_ref()
+                .is_ok_and(|reply| ErrorCode::of_reply(reply) == Some(ErrorCode::TooLarge))
+            {
                 return Err(too_large(*bytes_max).into());
             }
             *bytes += reply.as_ref().map_or(0, Bytes::len);
@@ -385,8 +388,10 @@ fn count_error(stats: &WorkerStats, command: u16, ns: u64, reply: &[u8]) {
     let end = reply.iter().position(|b| b" \r".contains(b)).unwrap_or(reply.len());
     let code = reply.get(1..end).unwrap_or_default();
     stats.error(&String::from_utf8_lossy(code));
-    match code {
-        b"OOM" | b"CLUSTERDOWN" | b"TRYAGAIN" | b"EXECABORT" => stats.rejected(command),
+    match ErrorCode::of(code) {
+        ErrorCode::Oom | ErrorCode::ClusterDown | ErrorCode::TryAgain | ErrorCode::ExecAbort => {
+            stats.rejected(command)
+        }
         _ => stats.executed(command, 1, ns, 1),
     }
 }

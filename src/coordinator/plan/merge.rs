@@ -12,7 +12,7 @@ use crate::coordinator::backend::libraries::Change;
 use crate::dump;
 use crate::report::{Form, NodeStatistics, Statistics};
 use crate::resp::raw::{encode_error, is_busy, text};
-use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
+use crate::resp::{Args, ArgsBuf, Error, ErrorCode, Output, Proto, Reply};
 use crate::server::failure::{NOTHING_EXECUTED, NodeReply, is_refused};
 use bytes::{Bytes, BytesMut};
 
@@ -122,7 +122,10 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         });
         let errors: Vec<Bytes> = errors.collect();
         // That an older node lacks a command may be harmless, and must not hide the failure of another.
-        if let Some(first) = errors.iter().min_by_key(|error| error.starts_with(b"-ERR unknown ")) {
+        if let Some(first) = errors
+            .iter()
+            .min_by_key(|error| ErrorCode::of_reply(error).is_some_and(ErrorCode::is_unknown))
+        {
             return match first.strip_suffix(NOTHING_EXECUTED) {
                 Some(text) if !replies.iter().all(is_refused) => {
                     [text, b"; other nodes may have executed their parts\r\n"].concat().into()
@@ -160,8 +163,9 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         Join::Texts { nodes } => latency::texts(nodes, &good, proto, &mut out),
         Join::Own { own, .. } => {
             // A node may know other scripts than this server, so only errors such as BUSY and OOM count, but not ERR.
-            let has_failed =
-                |reply: &&Bytes| reply.starts_with(b"-") && !reply.starts_with(b"-ERR ");
+            let has_failed = |reply: &&Bytes| {
+                !matches!(ErrorCode::of_reply(reply), None | Some(ErrorCode::Err(_)))
+            };
             return good.iter().find(has_failed).unwrap_or(own).clone();
         }
         Join::Running { own } => {
@@ -243,7 +247,7 @@ fn report(
     };
     let node = |ListedNode { addr, down_s, problem }: &ListedNode| {
         let answer = answer(addr);
-        let unknown = |reply: &Bytes| reply.starts_with(b"-ERR unknown");
+        let unknown = |reply: &Bytes| ErrorCode::of_reply(reply).is_some_and(ErrorCode::is_unknown);
         let up = answer
             .is_some_and(|reply| reply.first() != Some(&b'-') || unknown(reply) || is_busy(reply));
         let report = answer.and_then(|reply| read(reply));

@@ -15,7 +15,7 @@ use crate::command::{
     Found, PredictedSession, Route, flag, queued, script_keys, script_named, with_text,
 };
 use crate::resp::raw::{elements, encode_error, header};
-use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI, Output, Proto};
+use crate::resp::{Args, ArgsBuf, EXEC, Error, ErrorCode, MULTI, Output, Proto};
 use crate::script::Digest;
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Queue, Server, Session};
@@ -329,7 +329,9 @@ pub(crate) fn refusal(reply: &NodeReply, reason: &[u8]) -> NodeReply {
     let text = reason.get(1..).unwrap_or_default().trim_ascii_end();
     let error = Error::from_parts(&[text]);
     match reply {
-        Ok(reply) if reply.starts_with(b"-EXECABORT") => Ok(encode_error(&error.aborting_exec())),
+        Ok(reply) if ErrorCode::of_reply(reply) == Some(ErrorCode::ExecAbort) => {
+            Ok(encode_error(&error.aborting_exec()))
+        }
         // Without MULTI, each command was executed or refused separately.
         Ok(reply) if reply.first() == Some(&b'-') => {
             Err(Failure::MayHaveRun(format!("MULTI was refused ({})", error.text())))

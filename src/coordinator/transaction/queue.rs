@@ -8,7 +8,7 @@ use crate::coordinator::plan::transaction::{Origin, Step, Transaction};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::lane::{Lanes, answer};
 use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
-use crate::resp::{EXEC, Error, MULTI};
+use crate::resp::{EXEC, Error, ErrorCode, MULTI};
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Client, Queue};
 use crate::state::transactions::ledger::Slots;
@@ -61,7 +61,9 @@ pub(crate) fn begin(router: &Rc<Router>, call: &mut Call<'_>, queue: &Queue) -> 
 /// Returns the reply to an EXEC that has failed.
 fn failure(failure: Failure) -> Error {
     match failure {
-        Failure::NotRun(error) if !matches!(error.code(), "CLUSTERDOWN" | "TRYAGAIN") => {
+        Failure::NotRun(error)
+            if !matches!(error.kind(), ErrorCode::ClusterDown | ErrorCode::TryAgain) =>
+        {
             error.aborting_exec()
         }
         failure => failure.into_error(),

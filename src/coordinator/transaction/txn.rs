@@ -15,7 +15,7 @@ use crate::coordinator::link::participants::{Inbox, Line};
 use crate::coordinator::plan::{Part, Stop};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::scope::concerns_all;
-use crate::resp::{Args, Error, Proto};
+use crate::resp::{Args, Error, ErrorCode, Proto};
 use crate::server::failure::Failure;
 use crate::server::sleep;
 use crate::slot::Rules;
@@ -229,7 +229,11 @@ impl Txn {
     /// Pauses if a takeover may end this error, and fails with it otherwise.
     async fn outlast(&mut self, error: Error) -> Result<(), Error> {
         let may_end = self.router.has_pairs() && !self.router.routes().table().is_parked();
-        if may_end && error.code() == "CLUSTERDOWN" { self.await_table().await } else { Err(error) }
+        if may_end && error.kind() == ErrorCode::ClusterDown {
+            self.await_table().await
+        } else {
+            Err(error)
+        }
     }
 
     /// Notes the keys of a command for the statistics.

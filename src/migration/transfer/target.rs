@@ -10,8 +10,8 @@ use crate::journal::{self, Key, Records, shifted};
 use crate::net::Stream;
 use crate::replication::clocks::measure_shift;
 use crate::replication::pace::Pace;
-use crate::resp::Socket;
 use crate::resp::encode as encode_request;
+use crate::resp::{ErrorCode, Socket};
 use crate::server::Server;
 use crate::stats::Stats;
 use crate::store::DbSet;
@@ -130,7 +130,9 @@ impl Target {
             match &*reply {
                 "+OK" => return Ok(true),
                 _ if must_wait && start.elapsed() < READY_MAX => sleep(ASK_AGAIN).await,
-                text if text.starts_with("-ERR unknown") => return Ok(false),
+                text if ErrorCode::of_reply(&text).is_some_and(ErrorCode::is_unknown) => {
+                    return Ok(false);
+                }
                 text => bail!("it replied {text}"),
             }
         }
@@ -176,7 +178,7 @@ impl Target {
         self.shift_ms = timeout(REPLY_MAX, measure_shift(&mut self.socket)).await??;
         let (version, shift) = (journal::VERSION.to_string(), self.shift_ms.to_string());
         let reply = self.ask(&["LARDER", "JOURNAL", &version, &shift, ""], REPLY_MAX).await?;
-        self.needs_values = reply.starts_with("-ERR unknown");
+        self.needs_values = ErrorCode::of_reply(&reply).is_some_and(ErrorCode::is_unknown);
         if reply.starts_with('-') && !self.needs_values {
             bail!("it replied {reply}");
         }
@@ -288,7 +290,9 @@ impl Target {
     /// Records the keys for which the next owner has no memory.
     fn record_refused(&mut self, sent: &Sent, reply: &[u8]) -> Result<()> {
         match sent {
-            Sent::Key(key) if reply.starts_with(b"-OOM") => self.refused.insert(*key),
+            Sent::Key(key) if ErrorCode::of_reply(&reply) == Some(ErrorCode::Oom) => {
+                self.refused.insert(*key)
+            }
             _ if reply.starts_with(b"-") => {
                 bail!("it replied {}", String::from_utf8_lossy(reply).trim_end())
             }

@@ -6,7 +6,7 @@
 use super::{Call, Outcome, Service};
 use crate::cluster::{Epoch, SLOTS};
 use crate::command::{Found, PurgeOptions, find, lookup, renames};
-use crate::resp::{Args, ArgsBuf, Error, Reply};
+use crate::resp::{Args, ArgsBuf, Error, ErrorCode, Reply};
 use crate::server::colocation::Waits;
 use crate::server::metadata;
 use crate::server::replies::Replies;
@@ -267,7 +267,7 @@ impl Purge {
 
     /// Returns whether a reply is a refusal that may pass, and has deleted nothing that the count would lack.
     fn may_repeat(&self, reply: &[u8]) -> bool {
-        (reply.starts_with(b"-TRYAGAIN ") || reply.starts_with(b"-CLUSTERDOWN "))
+        matches!(ErrorCode::of_reply(reply), Some(ErrorCode::TryAgain | ErrorCode::ClusterDown))
             && (!matches!(self.request, Request::Unlink(_))
                 || reply.ends_with(b"nothing was executed\r\n"))
     }
@@ -276,7 +276,8 @@ impl Purge {
     fn advance(&mut self, call: &Call<'_>, reply: &Bytes) -> Result<bool, Error> {
         // A node that does not know the command has no leases.
         if matches!(self.request, Request::Void)
-            && (reply.starts_with(b"+") || reply.starts_with(b"-ERR unknown "))
+            && (reply.starts_with(b"+")
+                || ErrorCode::of_reply(&reply).is_some_and(ErrorCode::is_unknown))
         {
             self.request = Request::Scan;
             return Ok(false);

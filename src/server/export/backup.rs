@@ -14,6 +14,7 @@ use crate::config::{Access, PARAMS, Param};
 use crate::dump::rdb_writer::PART_BYTES;
 use crate::journal;
 use crate::persistence::backup::{BackupWriter, Header};
+use crate::resp::ErrorCode;
 use crate::slot::{SLOTS, SlotSet};
 use crate::state::{Client, Server};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -228,7 +229,7 @@ pub(super) fn run(
         write!(
             outlet.unsent,
             "-{}{text}\r\n",
-            if text.starts_with("TRYAGAIN") { "" } else { "ERR " }
+            if ErrorCode::of(&text) == ErrorCode::TryAgain { "" } else { "ERR " }
         )?;
         outlet.flush(&mut || Ok(())).ok();
     }

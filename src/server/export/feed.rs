@@ -10,6 +10,7 @@ use super::outlet::{Outlet, is_pause};
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::{Dialect, PART_BYTES};
 use crate::net::StdStream;
+use crate::resp::ErrorCode;
 use crate::slot::SLOTS;
 use crate::store::{DATABASES, DATABASES_MAX};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -106,7 +107,7 @@ impl Feed {
         socket.write_all((request + "\r\n").as_bytes())?;
         let (mut input, mut line) = (BufReader::with_capacity(PART_BYTES, socket), String::new());
         input.by_ref().take(1024).read_line(&mut line).map_err(explain)?;
-        if line.starts_with("-ERR unknown") || line.starts_with("-ERR syntax") {
+        if ErrorCode::of_reply(&line).is_some_and(ErrorCode::is_unsupported) {
             bail!("it runs an earlier release, or rename-command has removed SYNC there");
         }
         let numbers = line.trim_end().strip_prefix('+').and_then(|rest| rest.split_once(' '));

@@ -1,7 +1,7 @@
 //! The machines in `larder cluster status`, and `larder cluster leave` for a whole `larder server`.
 
 use super::losses::Losses;
-use super::overview::{ask, description, node_reports};
+use super::overview::{Refusal, ask, description, node_reports};
 use super::rebalance::failure;
 use super::voters;
 use crate::client::ClientOptions;
@@ -12,6 +12,7 @@ use crate::client::progress::Progress;
 use crate::client::table::{Kind, Table};
 use crate::cluster::{Description, Machine};
 use crate::logging::print_line;
+use crate::resp::ErrorCode;
 use anyhow::{Result, bail, ensure};
 use std::cmp::Reverse;
 use std::process::ExitCode;
@@ -141,7 +142,9 @@ fn shrink(options: &ClientOptions, machine: &Machine) -> Result<bool> {
                 // The machine may just have been forgotten, or a leader is being elected.
                 Err(error)
                     if is_accepted
-                        || format!("{error:#}").contains("TRYAGAIN")
+                        || error
+                            .downcast_ref()
+                            .is_some_and(|it: &Refusal| it.code == ErrorCode::TryAgain)
                             && since.elapsed() < PATIENCE => {}
                 Err(error) => return Err(error),
             }

@@ -5,6 +5,7 @@ use crate::client::paint::{self, Terminal};
 use crate::client::reply;
 use crate::cluster::{Description, NodeId};
 use crate::report::{NodeReport, Statistics};
+use crate::resp::ErrorCode;
 use anyhow::{Context, Result, bail};
 use std::io::{self, IsTerminal};
 
@@ -22,9 +23,24 @@ pub(crate) fn ask(connection: &mut Connection, args: &[&str]) -> Result<String> 
     let reply = connection.ask(args)?;
     let text = String::from_utf8_lossy(reply.text().unwrap_or_default()).into_owned();
     if reply.is_error() {
-        bail!("{}: {}", connection.addr(), paint::harmless(&reply::with_advice(&text)));
+        let message =
+            format!("{}: {}", connection.addr(), paint::harmless(&reply::with_advice(&text)));
+        bail!(Refusal { code: ErrorCode::of(&text), message });
     }
     Ok(text)
+}
+
+/// The error of [`ask`] for an error reply.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub(super) code: ErrorCode,
+    message: String,
+}
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
 }
 
 /// Explains why a server has no status from the authority. `what` is what it does not know therefore.

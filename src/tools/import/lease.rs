@@ -3,6 +3,7 @@
 use super::wire::{Wire, items, text};
 use crate::client::ClientOptions;
 use crate::client::reply::Reply;
+use crate::resp::ErrorCode;
 use anyhow::{Result, anyhow, bail};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
@@ -125,9 +126,9 @@ fn nodes(wire: &Wire, reply: &Reply) -> Result<Vec<String>> {
 
 /// Returns what an error of the target means for the import.
 pub(super) fn explain(addr: &str, error: &str) -> String {
-    match error.split(' ').next() {
-        Some("OOM") => format!("{addr} has too little memory: raise maxmemory, or add nodes"),
-        Some("NOIMPORT") => format!(
+    match ErrorCode::of(error) {
+        ErrorCode::Oom => format!("{addr} has too little memory: raise maxmemory, or add nodes"),
+        ErrorCode::NoImport => format!(
             "a node of {addr} has restarted or joined, or has not heard from the importer for too long"
         ),
         _ => format!("{addr} replies: {error}"),

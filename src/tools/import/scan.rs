@@ -9,6 +9,7 @@ use crate::client::outcome::remark;
 use crate::client::reply::Reply;
 use crate::dump::decode_libraries;
 use crate::dump::rdb::{Key, Record};
+use crate::resp::ErrorCode;
 use crate::store::DATABASES;
 use anyhow::{Result, anyhow, bail};
 
@@ -19,7 +20,7 @@ pub(super) fn copy(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
     let mut wire = open_source(source)?;
     let reply = wire.ask("INFO")?;
     let info = text(&reply);
-    if info.starts_with("NOAUTH") {
+    if ErrorCode::of(&info) == ErrorCode::NoAuth {
         return Err(no_password(&source.addr));
     }
     loader.look_at_source(&info)?;

@@ -7,7 +7,7 @@ use crate::coordinator::plan::Stop;
 use crate::coordinator::transaction::command::submit;
 use crate::coordinator::transaction::txn::{Halt, Txn, When};
 use crate::resp::raw::{is_busy, text};
-use crate::resp::{Args, Error, is_nothing};
+use crate::resp::{Args, Error, ErrorCode, is_nothing};
 use crate::server::sleep;
 use crate::state::transactions::ledger::verb::Verb;
 use bytes::Bytes;
@@ -39,7 +39,9 @@ impl Waiting {
                 Ok(reply) => return reply,
                 Err(failure) => failure.encode(),
             };
-            if watched.is_empty() || !(is_busy(&error) || error.starts_with(b"-TRYAGAIN ")) {
+            if watched.is_empty()
+                || !(is_busy(&error) || ErrorCode::of_reply(&error) == Some(ErrorCode::TryAgain))
+            {
                 return Some(error);
             }
             // A busy node must not hide the elements of another.

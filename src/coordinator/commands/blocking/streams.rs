@@ -8,7 +8,7 @@ use crate::coordinator::link::wakeups::Wakeup;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::resp::raw::{encode_error, first_id, is_busy};
-use crate::resp::{Args, ArgsBuf, is_nothing};
+use crate::resp::{Args, ArgsBuf, ErrorCode, is_nothing};
 use crate::server::sleep;
 use bytes::Bytes;
 use std::rc::Rc;
@@ -51,8 +51,9 @@ impl Waiting {
             self.start_after(empty.map(|stream| (stream, b"0".to_vec())).collect());
         }
         // As in Redis, a value of another type does not end the wait of XREAD.
-        let is_other =
-            !self.is_by_group() && notices.is_empty() && reply.starts_with(b"-WRONGTYPE");
+        let is_other = !self.is_by_group()
+            && notices.is_empty()
+            && ErrorCode::of_reply(&reply) == Some(ErrorCode::WrongType);
         let is_ignored = !watched.is_empty() && (is_other || is_busy(&reply));
         (!is_ignored && !is_nothing(&reply)).then_some(reply)
     }
@@ -108,5 +109,5 @@ impl Waiting {
 
 /// Returns whether a node has refused a request because its slot is moving or has moved.
 fn has_moved(reply: &[u8]) -> bool {
-    reply.starts_with(b"-MOVED ") || reply.starts_with(b"-TRYAGAIN ")
+    matches!(ErrorCode::of_reply(reply), Some(ErrorCode::Moved | ErrorCode::TryAgain))
 }

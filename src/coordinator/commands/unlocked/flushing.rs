@@ -8,7 +8,7 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
-use crate::resp::Args;
+use crate::resp::{Args, ErrorCode};
 use crate::server::{Call, Outcome, sleep};
 use crate::stats::Timestamp;
 use std::time::Duration;
@@ -32,7 +32,9 @@ impl Coordinator {
         tokio::task::spawn_local(async move {
             let mut reply = first.await;
             let since = Timestamp::now();
-            while reply.starts_with(b"-TRYAGAIN ") && !router.is_overdue(since, Timestamp::now()) {
+            while ErrorCode::of_reply(&reply) == Some(ErrorCode::TryAgain)
+                && !router.is_overdue(since, Timestamp::now())
+            {
                 sleep(PAUSE).await;
                 let next = match router.plan(class, found, db, request.args()) {
                     Ok(Planned::Parts(parts, join)) => {

@@ -4,7 +4,7 @@ use crate::cluster::NODES_MAX;
 use crate::command::Merge;
 use crate::config;
 use crate::resp::raw::{elements, first_line, header, int, map, text};
-use crate::resp::{Output, Proto, Reply, parse_int, put_bulk};
+use crate::resp::{ErrorCode, Output, Proto, Reply, parse_int, put_bulk};
 use crate::server::failure::NodeReply;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
@@ -64,7 +64,7 @@ pub(super) fn merge(
 fn any_ok(replies: &[Bytes]) -> Option<&[u8]> {
     let rank = |reply: &&Bytes| match reply.first() {
         Some(b'+') => 0,
-        _ if reply.starts_with(b"-NOTBUSY") => 2,
+        _ if ErrorCode::of_reply(reply) == Some(ErrorCode::NotBusy) => 2,
         _ => 1,
     };
     replies.iter().min_by_key(rank).map(|reply| &reply[..])

@@ -8,7 +8,7 @@ use crate::coordinator::{Member, connect_member};
 use crate::migration::transfer::room::Room;
 use crate::migration::transfer::target::REPLY_MAX;
 use crate::replication::pace::Pace;
-use crate::resp::Socket;
+use crate::resp::{ErrorCode, Socket};
 use crate::server::Server;
 use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, ScanCursor, Store};
 use anyhow::{Result, ensure};
@@ -177,7 +177,8 @@ async fn ask_room(mut socket: Socket, store: &Store) -> Result<Room> {
         socket.send(b"*2\r\n$4\r\nINFO\r\n$6\r\nmemory\r\n").await?;
         let replies = timeout(REPLY_MAX, socket.replies(1)).await??;
         let info = String::from_utf8_lossy(&replies[0]);
-        if !info.starts_with("-BUSY") || start.elapsed() >= BUSY_MAX {
+        if ErrorCode::of_reply(&replies[0]) != Some(ErrorCode::Busy) || start.elapsed() >= BUSY_MAX
+        {
             ensure!(!info.starts_with('-'), "it replied {}", info.trim_end());
             return Ok(Room::of(&info, store).unwrap_or(Room::UNLIMITED));
         }
