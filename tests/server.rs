@@ -12,6 +12,7 @@ mod prometheus;
 mod recipe;
 mod reports;
 mod sentinel;
+mod sizes;
 mod soak;
 mod stops;
 

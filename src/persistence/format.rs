@@ -32,6 +32,10 @@ pub(super) const LENGTH: u8 = 7;
 pub(super) const COMPRESSED: u8 = 8;
 /// Longer records are not compressed.
 const COMPRESSED_BYTES_MAX: usize = 1 << 20;
+/// Nor are shorter ones: they take one page of the disk either way, and a client may be waiting for them.
+const COMPRESSED_BYTES_MIN: usize = 4 << 10;
+/// The lowest level at which zstd finds repetitions across the longest frame.
+const LEVEL: i32 = 2;
 const MARK_BYTES: u64 = 40;
 /// The search for marks behind damage reads so many bytes at a time.
 const WINDOW_BYTES: u64 = 1 << 20;
@@ -84,11 +88,15 @@ pub(super) fn checksum(offset: u64, kind: u8, content: &[u8]) -> u64 {
     XxHash3_64::oneshot_with_seed(offset << 8 | u64::from(kind), content)
 }
 
+/// Writes frames. To compress, it gathers blocks of records into batches. Values such as web pages shrink in memory because
+/// a dictionary has what they share; a frame must contain that once, so it shrinks as much only if it has many of them.
 pub(super) struct Writer<W> {
     out: W,
     offset: u64,
     /// Set if records are compressed.
     compressor: Option<Compressor<'static>>,
+    /// The records that wait for more.
+    batch: Vec<u8>,
 }
 
 impl<W: Write> Writer<W> {
@@ -96,8 +104,8 @@ impl<W: Write> Writer<W> {
         Self::begin(out, MAGIC, if compresses { VERSION } else { PLAIN_VERSION }, compresses)
     }
 
-    pub(super) fn of_log(out: W) -> io::Result<Self> {
-        Self::begin(out, MAGIC, VERSION, false)
+    pub(super) fn of_log(out: W, compresses: bool) -> io::Result<Self> {
+        Self::begin(out, MAGIC, VERSION, compresses)
     }
 
     pub(super) fn of_backup(out: W) -> io::Result<Self> {
@@ -105,24 +113,25 @@ impl<W: Write> Writer<W> {
     }
 
     /// Continues a log of this size.
-    pub(super) fn behind(out: W, offset: u64) -> Self {
-        Writer { out, offset, compressor: None }
+    pub(super) fn behind(out: W, offset: u64, compresses: bool) -> io::Result<Self> {
+        let compressor = compresses.then(|| Compressor::new(LEVEL)).transpose()?;
+        Ok(Writer { out, offset, compressor, batch: Vec::new() })
     }
 
-    /// Returns the size of the file.
+    /// Returns the size of the file, without the open batch.
     pub(super) fn offset(&self) -> u64 {
         self.offset
     }
 
     fn begin(mut out: W, magic: &[u8; 8], version: u16, compresses: bool) -> io::Result<Self> {
         out.write_all(magic)?;
-        let compressor = compresses.then(|| Compressor::new(1)).transpose()?;
-        let mut writer = Writer { out, offset: MAGIC.len() as u64, compressor };
+        let mut writer = Self::behind(out, MAGIC.len() as u64, compresses)?;
         writer.frame(VERSIONS, [version, journal::VERSION].map(u16::to_le_bytes).as_flattened())?;
         Ok(writer)
     }
 
     pub(super) fn frame(&mut self, kind: u8, content: &[u8]) -> io::Result<()> {
+        self.end_batch()?;
         let length = content.len() as u64;
         self.out.write_all(&[kind])?;
         self.out.write_all(&length.to_le_bytes())?;
@@ -134,10 +143,29 @@ impl<W: Write> Writer<W> {
 
     /// Adds a block of the journal.
     pub(super) fn records(&mut self, block: &[u8]) -> io::Result<()> {
-        let compressor = self.compressor.as_mut().filter(|_| block.len() <= COMPRESSED_BYTES_MAX);
-        match compressor.map(|it| it.compress(block)).transpose()? {
-            Some(frame) if frame.len() < block.len() => self.frame(COMPRESSED, &frame),
-            _ => self.frame(RECORDS, block),
+        if self.compressor.is_none() || block.len() > COMPRESSED_BYTES_MAX {
+            return self.frame(RECORDS, block);
+        }
+        // Batches grow with the file. Otherwise a small file would be one frame, and lose all its keys to any damage.
+        let bytes_max =
+            self.offset.clamp(4 * COMPRESSED_BYTES_MIN as u64, COMPRESSED_BYTES_MAX as u64);
+        if (self.batch.len() + block.len()) as u64 > bytes_max {
+            self.end_batch()?;
+        }
+        self.batch.extend_from_slice(block);
+        Ok(())
+    }
+
+    /// Writes the records that wait.
+    pub(super) fn end_batch(&mut self) -> io::Result<()> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        let batch = std::mem::take(&mut self.batch);
+        let compressor = self.compressor.as_mut().filter(|_| batch.len() >= COMPRESSED_BYTES_MIN);
+        match compressor.map(|it| it.compress(&batch)).transpose()? {
+            Some(frame) if frame.len() < batch.len() => self.frame(COMPRESSED, &frame),
+            _ => self.frame(RECORDS, &batch),
         }
     }
 
@@ -160,12 +188,14 @@ impl<W: Write> Writer<W> {
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.end_batch()?;
         self.out.flush()
     }
 
     /// Writes the end mark. Returns the size of the file.
     pub(super) fn end(mut self, summary: &Summary) -> io::Result<u64> {
         let numbers = [summary.unix_ms, summary.keys, summary.used_memory, summary.maxmemory];
+        self.end_batch()?;
         let offset = self.offset;
         self.frame(END, &[numbers.map(u64::to_le_bytes).as_flattened(), &summary.note].concat())?;
         self.out.write_all(&offset.to_le_bytes())?;
@@ -402,7 +432,8 @@ pub fn fuzz(bytes: &[u8]) {
     drop(count_frames(&[&file, bytes].concat()));
     // Behind a synced round, they are cut off.
     let offset = file.len() as u64;
-    assert!(Writer::behind(&mut file, offset).mark(Mark { log: 7, ..Mark::default() }).is_ok());
+    let mark = Mark { log: 7, ..Mark::default() };
+    assert!(Writer::behind(&mut file, offset, false).and_then(|mut it| it.mark(mark)).is_ok());
     let log = Reader::open_log(io::Cursor::new([&file, bytes].concat()), || ());
     assert!(log.is_ok_and(|(_, rounds)| rounds.bytes == file.len() as u64));
 }
@@ -427,7 +458,7 @@ mod tests {
     /// Returns a log of four rounds, of which two are known to be synced, and where each ends.
     fn log() -> (Vec<u8>, Vec<u64>) {
         let (mut file, mut ends) = (Vec::new(), Vec::new());
-        let mut writer = Writer::of_log(&mut file).unwrap();
+        let mut writer = Writer::of_log(&mut file, true).unwrap();
         for round in 0..4 {
             writer.frame(RECORDS, b"records").unwrap();
             let synced = ends.get(round.clamp(1, 2) - 1).copied().unwrap_or(0);
@@ -456,7 +487,7 @@ mod tests {
     fn a_round_of_another_log_is_cut_off() {
         let (mut file, ends) = log();
         let other = Mark { log: 8, synced: u64::MAX, ..Mark::default() };
-        Writer::behind(&mut file, ends[3]).mark(other).unwrap();
+        Writer::behind(&mut file, ends[3], true).unwrap().mark(other).unwrap();
         assert_eq!(Reader::open_log(io::Cursor::new(&file), || ()).unwrap().1.bytes, ends[3]);
     }
 
@@ -470,7 +501,7 @@ mod tests {
         let summary = Summary { unix_ms: 1, keys: 2, used_memory: 3, maxmemory: 4, note: vec![5] };
         writer.end(&summary).unwrap();
         assert_eq!(Reader::open(io::Cursor::new(&file)).unwrap().1, summary);
-        assert_eq!(count_frames(&file).unwrap(), 3);
+        assert_eq!(count_frames(&file).unwrap(), 2);
         assert!(file.len() < 300);
         for at in 0..file.len() {
             assert!(count_frames(&file[..at]).is_err(), "cut at {at}");

@@ -113,7 +113,7 @@ fn it_is_rewritten_as_it_grows_and_a_huge_key_changes_meanwhile() {
     (0..100).for_each(|_| _ = conn.cmd(&format!("RPUSH huge{elements}")).int());
     let mut popped = 0;
     wait_for("three rewrites", LIMIT, || {
-        fill(&mut conn, 1000);
+        fill_with_noise(&mut conn, 1000);
         assert_eq!(conn.cmd("LPOP huge").text(), (popped % 1000).to_string());
         popped += 1;
         info(&mut conn, "aof_rewrites").parse::<u32>().unwrap() >= 3
@@ -149,7 +149,7 @@ fn a_full_node_returns_with_the_keys_that_it_had() {
 fn damage_is_cut_off_only_where_the_log_was_not_synced() {
     let directory = Directory::new();
     let node = directory.node(ALWAYS);
-    fill(&mut node.conn(), 1000);
+    fill_with_noise(&mut node.conn(), 1000);
     stop(node);
     let good = directory.read(LOG);
     // The second place is in the last write.

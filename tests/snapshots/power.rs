@@ -181,7 +181,8 @@ fn a_full_disk_refuses_writes_and_serves_reads() {
         ])
     };
     let mut node = start();
-    let (mut conn, value) = (node.conn(), vec![b'x'; 100_000]);
+    let (mut conn, mut value) = (node.conn(), vec![0; 100_000]);
+    fastrand::Rng::with_seed(1).fill(&mut value);
     let set = |conn: &mut Conn, number: usize| {
         conn.args(&[b"SET", number.to_string().as_bytes(), &value])
     };

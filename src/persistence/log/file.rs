@@ -76,7 +76,7 @@ fn reopen(server: &Server, rounds: &Rounds) -> Result<(File, Writer<BufWriter<Fi
     // Clients will read what may only be in the page cache, and no old frame may stay behind the new ones.
     file.sync_all()?;
     let out = BufWriter::with_capacity(BUFFER_BYTES, file.try_clone()?);
-    Ok((file, Writer::behind(out, rounds.bytes)))
+    Ok((file, Writer::behind(out, rounds.bytes, server.config.is_yes(Setting::Compression))?))
 }
 
 /// Makes a log the latest snapshot.
@@ -128,8 +128,8 @@ impl LogFile {
     /// Writes all keys to a new file, while they change. An error of `check` cancels that.
     pub(super) fn draft(server: &Server, check: &dyn Fn() -> Result<()>) -> Result<(Self, Draft)> {
         let draft = directory::draft(directory::of(server)?, LOG)?;
-        let writer =
-            Writer::of_log(BufWriter::with_capacity(BUFFER_BYTES, draft.file.try_clone()?))?;
+        let out = BufWriter::with_capacity(BUFFER_BYTES, draft.file.try_clone()?);
+        let writer = Writer::of_log(out, server.config.is_yes(Setting::Compression))?;
         let mut log = LogFile::new(server, draft.file.try_clone()?, writer, fastrand::u64(..))?;
         let generation = log.generation;
         let check = &|| {
@@ -203,6 +203,8 @@ impl LogFile {
         drop(copied);
         ensure!(view.generation == self.generation, Outdated);
         drain(journal, &mut self.block, &mut self.writer, &|| Ok(()))?;
+        // If the round gets no mark, `attest` must see by the size of the file that records follow the last one.
+        self.writer.end_batch()?;
         notices.iter().try_for_each(|notice| self.writer.library(notice))?;
         let source = if is_strict { Source::SyncedLog } else { Source::Log };
         let Some(pieces) = note::pieces(server, &view, source) else {
