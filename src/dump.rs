@@ -10,6 +10,7 @@ mod kind;
 mod limits;
 mod lzf;
 mod packed;
+pub(crate) mod peek;
 mod portions;
 pub(crate) mod rdb;
 pub(crate) mod rdb_writer;

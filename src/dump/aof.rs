@@ -2,12 +2,13 @@
 //!
 //! A file has commands in RESP, and annotations: lines that begin with `#`. An RDB file may precede them.
 
+use super::peek::Peek;
 use crate::resp::{Args, ArgsBuf, Decoder, Limits, split_inline};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Buf, BytesMut};
 use std::fmt;
 use std::fs::Metadata;
-use std::io::{self, BufRead};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -77,12 +78,13 @@ impl fmt::Display for Truncated {
 /// Passes each command of a file to `take`, with its position. `start` is the position of the input. The commands of a
 /// transaction are held back until its EXEC, so that a [`Truncated`] file gives no part of one.
 pub(crate) fn read_commands(
-    mut input: impl BufRead,
+    mut input: impl Peek,
     start: u64,
     mut take: impl FnMut(Args<'_>, u64) -> Result<()>,
 ) -> Result<()> {
     const LIMITS: Limits = Limits { bulk_max: i32::MAX as i64, authenticated: true };
     const ANNOTATION_MAX: usize = 1024;
+    const TRUSTED_BYTES: usize = 1 << 20;
     let (mut decoder, mut unread) = (Decoder::default(), BytesMut::new());
     // `whole` is the end of the last command outside a transaction.
     let (mut position, mut whole, mut in_transaction) = (start, start, false);
@@ -124,6 +126,14 @@ pub(crate) fn read_commands(
             position += len as u64;
             whole = if in_transaction { whole } else { position };
             continue;
+        }
+        // A long argument must end where its length says.
+        if let Some(expected) = decoder.expected(&unread).filter(|it| it.missing > TRUSTED_BYTES) {
+            match input.peek_at(expected.missing as u64 - 2, 3).as_deref() {
+                None | Some(b"\r\n" | [b'\r', b'\n', b'$' | b'*' | b'#']) => {}
+                Some([] | [_]) => break,
+                Some(_) => return Err(damaged()),
+            }
         }
         let arrived = input.fill_buf()?;
         if arrived.is_empty() {

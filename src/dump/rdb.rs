@@ -6,11 +6,12 @@
 mod extent;
 mod input;
 
+use super::peek::Peek;
 use super::{CRC, VERSION_MAX, VERSION_VALKEY, kind};
 use extent::Extent;
 use input::Input;
 use std::fmt;
-use std::io::{self, BufRead};
+use std::io;
 
 /// What stands in place of the type of a value. Valkey uses the first for a slot that it is importing.
 const KEY_METADATA: u8 = 243;
@@ -66,6 +67,8 @@ enum Fault {
     Type(u8),
     SlotImport,
     Checksum,
+    /// No valid end of the file follows a long value.
+    NoEnd,
 }
 
 /// Why a file cannot be read, and where.
@@ -93,6 +96,7 @@ impl fmt::Display for Error {
                 "its format is {magic}; Larder reads those of Redis up to 8.8 and of Valkey up to 9.1"
             ),
             Fault::Truncated => write!(f, "it is truncated or damaged: it ends {place}; {AGAIN}"),
+            Fault::NoEnd => write!(f, "it is truncated or damaged {place}, or later; {AGAIN}"),
             Fault::Invalid => write!(f, "it is damaged {place}; {AGAIN}"),
             Fault::Type(kind) => write!(
                 f,
@@ -117,11 +121,12 @@ pub(crate) struct Reader<R> {
     key: Option<Vec<u8>>,
 }
 
-impl<R: BufRead> Reader<R> {
+impl<R: Peek> Reader<R> {
     /// Reads the head of a file.
     pub(crate) fn new(source: R) -> Result<Self, Error> {
         let mut reader = Reader { input: Input::new(source), version: 0, db: 0, key: None };
         reader.version = reader.head().map_err(|fault| reader.locate(fault))?;
+        reader.input.has_checksum = reader.version >= VERSION_CHECKED;
         Ok(reader)
     }
 

@@ -9,12 +9,12 @@ use crate::script::Notice;
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 
 /// Longer records follow a [`LENGTH`]: a part of a value is as long as its longest element.
 const RECORDS_BYTES_MAX: u64 = 1 << 20;
-/// No other frame is longer.
-const FRAME_BYTES_MAX: u64 = 1 << 30;
+/// No header or library is longer. Libraries come last, so a damaged length cannot make keys a part of one.
+const TEXT_BYTES_MAX: u64 = 1 << 30;
 const CUT_SHORT: &str = "it is cut short: the backup was interrupted, or not all of it was copied";
 
 /// What a backup has before its keys.
@@ -77,7 +77,7 @@ pub(crate) struct BackupReader<R> {
     inflater: Inflater,
 }
 
-impl<R: Read> BackupReader<R> {
+impl<R: BufRead> BackupReader<R> {
     pub(crate) fn open(input: R) -> Result<(Self, Header)> {
         let (content, inflater) = Default::default();
         let mut reader =
@@ -117,10 +117,19 @@ impl<R: Read> BackupReader<R> {
     fn frame(&mut self, records_max: u64) -> Result<u8> {
         let offset = self.offset;
         let ([kind], length) = (self.bytes()?, u64::from_le_bytes(self.bytes()?));
-        let most = if matches!(kind, RECORDS | COMPRESSED) { records_max } else { FRAME_BYTES_MAX };
+        let most = match kind {
+            RECORDS | COMPRESSED => records_max,
+            HEADER | LIBRARY => TEXT_BYTES_MAX,
+            _ => RECORDS_BYTES_MAX,
+        };
         ensure!(length <= most, damaged(offset));
         self.content.clear();
-        self.input.by_ref().take(length).read_to_end(&mut self.content)?;
+        let mut content = self.input.by_ref().take(length);
+        match kind {
+            // JSON has no zero byte, but the next frame does. So reading ends there if the length is damaged.
+            HEADER => content.read_until(0, &mut self.content)?,
+            _ => content.read_to_end(&mut self.content)?,
+        };
         let sum = u64::from_le_bytes(self.bytes()?);
         ensure!(sum == checksum(offset, kind, &self.content), damaged(offset));
         self.offset += FRAMING + length;

@@ -6,6 +6,7 @@ use crate::script::Notice;
 use crate::state::durability::replication::{Frames, Subject};
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes};
+use std::hash::Hasher;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use twox_hash::XxHash3_64;
 use zstd::bulk::{Compressor, Decompressor};
@@ -37,7 +38,7 @@ const COMPRESSED_BYTES_MIN: usize = 4 << 10;
 /// The lowest level at which zstd finds repetitions across the longest frame.
 const LEVEL: i32 = 2;
 const MARK_BYTES: u64 = 40;
-/// The search for marks behind damage reads so many bytes at a time.
+/// Bytes that may be damaged are read so many at a time.
 const WINDOW_BYTES: u64 = 1 << 20;
 /// The bytes of a frame besides its content: kind, length and checksum.
 pub(super) const FRAMING: u64 = 17;
@@ -84,8 +85,12 @@ pub(crate) fn is_snapshot(start: &[u8]) -> bool {
 }
 
 /// The offset is included, so that a frame is not valid in another place.
+fn seed(offset: u64, kind: u8) -> u64 {
+    offset << 8 | u64::from(kind)
+}
+
 pub(super) fn checksum(offset: u64, kind: u8, content: &[u8]) -> u64 {
-    XxHash3_64::oneshot_with_seed(offset << 8 | u64::from(kind), content)
+    XxHash3_64::oneshot_with_seed(seed(offset, kind), content)
 }
 
 /// Writes frames. To compress, it gathers blocks of records into batches. Values such as web pages shrink in memory because
@@ -352,12 +357,27 @@ impl<R: Read + Seek> Reader<R> {
         let room = self.end.checked_sub(offset + FRAMING).with_context(|| damaged(offset))?;
         let ([kind], length) = (self.bytes()?, u64::from_le_bytes(self.bytes()?));
         ensure!(length <= room, damaged(offset));
+        if length > WINDOW_BYTES {
+            self.check_ahead(kind, length)?;
+        }
         self.content.clear();
         self.input.by_ref().take(length).read_to_end(&mut self.content)?;
         let sum = u64::from_le_bytes(self.bytes()?);
         ensure!(sum == checksum(offset, kind, &self.content), damaged(offset));
         self.offset += FRAMING + length;
         Ok(kind)
+    }
+
+    /// Checks the content of a long frame piece by piece, and goes back. With a damaged length, it might not fit into memory.
+    fn check_ahead(&mut self, kind: u8, length: u64) -> Result<()> {
+        let mut hasher = XxHash3_64::with_seed(seed(self.offset, kind));
+        for done in (0..length).step_by(WINDOW_BYTES as usize) {
+            self.content.resize(WINDOW_BYTES.min(length - done) as usize, 0);
+            self.input.read_exact(&mut self.content)?;
+            hasher.write(&self.content);
+        }
+        ensure!(u64::from_le_bytes(self.bytes()?) == hasher.finish(), damaged(self.offset));
+        Ok(self.input.seek_relative(-(length as i64 + 8))?)
     }
 
     fn seek(&mut self, offset: u64) -> io::Result<()> {

@@ -1,6 +1,7 @@
 //! How much room files take on the disk, and in memory while they are read.
 
 use super::*;
+use crate::util::request;
 
 const LOG: &str = "data/node-1/append.log";
 
@@ -36,4 +37,84 @@ fn a_log_of_pages_is_about_as_large_as_their_memory() {
     let server = site.alone(flags);
     assert_eq!(server.conn().cmd("DBSIZE").int(), 3000);
     assert!(server.conn().cmd("GET page:7").text().as_bytes() == page(7));
+}
+
+/// Runs a command that must fail with a text before it takes 90 MB. Its standard input is a pipe with the file `bad`.
+#[track_caller]
+fn assert_refused_early(site: &Site, line: &str, text: &str) {
+    let script = format!("exec {} {line} < <(cat bad)", site.program);
+    let mut command = larder_of("bash", &["-c", &script]);
+    let (mut process, _lines) = Server::launch(command.current_dir(site.path("")));
+    let peak_kb = || {
+        let status = fs::read_to_string(format!("/proc/{}/status", process.pid())).ok()?;
+        status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    wait_for("the end", LIMIT, || {
+        peak_kb().inspect(|&kb| assert!(kb < 90_000, "{line}: {kb}")).is_none()
+    });
+    assert_eq!(process.wait_exit(LIMIT).code(), Some(1), "{line}");
+    assert!(process.stderr().contains(text), "{line}: {}", process.stderr());
+}
+
+#[test]
+fn a_damaged_length_takes_no_memory() {
+    let site = Site::new();
+    let server = site.alone("--dir data --appendonly yes");
+    let addr = &server.addr;
+    site.run(&format!("backup backup {addr}")).ok();
+    let write = |name: &str, start: &[u8]| {
+        fs::write(site.path(name), start).unwrap();
+        fs::File::options()
+            .write(true)
+            .open(site.path(name))
+            .unwrap()
+            .set_len(160_000_000)
+            .unwrap();
+    };
+    // These are the lengths of the first two frames.
+    for at in [9, 30] {
+        for (from, to, source) in [(LOG, "bad.log", "bad.log"), ("backup", "bad", "-")] {
+            let mut start = fs::read(site.path(from)).unwrap();
+            start[at + 3] = 9;
+            write(to, &start);
+            assert_refused_early(&site, &format!("restore --check {source}"), "damaged");
+        }
+    }
+    for (start, text) in [
+        (&b"*2\r\n$150000000\r\n"[..], "damaged at byte 0"),
+        (b"*2\r\n$950000000\r\n", "ends within the command"),
+        (b"REDIS0010\x00\x01k\x80\x09\x00\x00\x00", "damaged at byte 17"),
+        (b"REDIS0010\x00\x01k\x80\x79\x00\x00\x00", "damaged at byte 17"),
+    ] {
+        write("bad", start);
+        for source in ["bad", "-"] {
+            assert_refused_early(&site, &format!("import {source} {addr}"), text);
+        }
+    }
+}
+
+#[test]
+fn long_values_still_come_from_files_and_pipes() {
+    let site = Site::new();
+    let flags = "--dir data --appendonly yes --maxmemory 500mb";
+    let server = site.alone(flags);
+    let value = b"0123456789abcde\xff".repeat(35_000_000 / 16);
+    let commands = [request(&[b"RPUSH", b"long", &value]), request(&[b"SET", b"next", b"1"])];
+    fs::write(site.path("aof"), commands.concat()).unwrap();
+    let check = |server: &Server| {
+        assert!(server.conn().cmd("LINDEX long 0") == Value::Bulk(value.clone()));
+        assert_eq!(server.conn().cmd("GET next").text(), "1");
+    };
+    let head = [&b"REDIS0010\x01\x04long\x01\x80"[..], &35_000_000u32.to_be_bytes()].concat();
+    let mut rdb = [&head, &value, &b"\x00\x04next\x011\xff"[..]].concat();
+    rdb.extend(crc::Crc::<u64>::new(&crc::CRC_64_REDIS).checksum(&rdb).to_le_bytes());
+    fs::write(site.path("rdb"), rdb).unwrap();
+    for (name, source) in [("aof", "aof"), ("aof", "-"), ("rdb", "rdb"), ("rdb", "-")] {
+        assert_eq!(server.conn().cmd("FLUSHALL"), ok());
+        let mut command = site.command(&format!("import {source} {}", server.addr));
+        run_within(&mut command, &fs::read(site.path(name)).unwrap(), LIMIT).ok();
+        check(&server);
+    }
+    stop(server);
+    check(&site.alone(flags));
 }

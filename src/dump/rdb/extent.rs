@@ -3,8 +3,8 @@
 use super::Fault;
 use super::input::Input;
 use crate::dump::kind::*;
+use crate::dump::peek::Peek;
 use crate::dump::values::PLAIN;
-use std::io::BufRead;
 
 /// Sizes of a time or a double, and of the id of a stream's entry.
 const WORD: u64 = 8;
@@ -25,7 +25,7 @@ pub(super) enum Extent {
 }
 
 /// Reads a value of this type.
-pub(super) fn value<R: BufRead>(
+pub(super) fn value<R: Peek>(
     input: &mut Input<R>,
     kind: u8,
     is_valkey: bool,
@@ -81,12 +81,12 @@ pub(super) fn value<R: BufRead>(
 }
 
 /// Reads a packed encoding. Returns 1 if it has elements, and else 0.
-fn filled<R: BufRead>(input: &mut Input<R>, empty_bytes: u64) -> Result<u64, Fault> {
+fn filled<R: Peek>(input: &mut Input<R>, empty_bytes: u64) -> Result<u64, Fault> {
     Ok(u64::from(input.string_len()? != Some(empty_bytes)))
 }
 
 /// `dump/streams.rs` says what these numbers and strings mean.
-fn stream<R: BufRead>(input: &mut Input<R>, kind: u8) -> Result<Extent, Fault> {
+fn stream<R: Peek>(input: &mut Input<R>, kind: u8) -> Result<Extent, Fault> {
     let mut extent = Extent::Value;
     input.each(|block| block.string().and_then(|()| block.string()))?;
     input.numbers(if kind == STREAM { 3 } else { 8 })?;
@@ -119,7 +119,7 @@ fn stream<R: BufRead>(input: &mut Input<R>, kind: u8) -> Result<Extent, Fault> {
 }
 
 /// Reads what a module has written: integers, floats, doubles and strings, each after a tag.
-pub(super) fn module<R: BufRead>(input: &mut Input<R>) -> Result<(), Fault> {
+pub(super) fn module<R: Peek>(input: &mut Input<R>) -> Result<(), Fault> {
     loop {
         input.forget();
         match input.number()? {
@@ -134,7 +134,7 @@ pub(super) fn module<R: BufRead>(input: &mut Input<R>) -> Result<(), Fault> {
 }
 
 /// Reads an array: a count, the optional position of ARINSERT, and elements with an index and a tag.
-fn array<R: BufRead>(input: &mut Input<R>) -> Result<(), Fault> {
+fn array<R: Peek>(input: &mut Input<R>) -> Result<(), Fault> {
     let count = input.number()?;
     if input.number()? != 0 {
         input.number()?;

@@ -1,13 +1,17 @@
 //! Reads the numbers and strings of a file, keeping their bytes and a checksum.
 
-use super::Fault;
+use super::{END, Fault};
 use crate::dump::CRC;
+use crate::dump::peek::Peek;
 use crate::dump::read::Reader;
 use crc::{Digest, Table};
-use std::io::{BufRead, ErrorKind};
+use std::io::ErrorKind;
 
 /// Most keys and values need no more.
 const USUAL_BYTES: usize = 256;
+/// A longer value is loaded only after the rest of the file is checked, of which so much is read at a time.
+const TRUSTED_BYTES: u64 = 32 << 20;
+const WINDOW_BYTES: usize = 1 << 20;
 
 pub(super) struct Input<R> {
     source: R,
@@ -15,11 +19,21 @@ pub(super) struct Input<R> {
     kept: Vec<u8>,
     digest: Digest<'static, u64, Table<16>>,
     before: u64,
+    pub(super) has_checksum: bool,
+    /// The rest of the file has been checked, as far as that is possible.
+    is_trusted: bool,
 }
 
-impl<R: BufRead> Input<R> {
+impl<R: Peek> Input<R> {
     pub(super) fn new(source: R) -> Self {
-        Input { source, kept: Vec::new(), digest: CRC.digest(), before: 0 }
+        Input {
+            source,
+            kept: Vec::new(),
+            digest: CRC.digest(),
+            before: 0,
+            has_checksum: false,
+            is_trusted: false,
+        }
     }
 
     pub(super) fn position(&self) -> u64 {
@@ -51,8 +65,47 @@ impl<R: BufRead> Input<R> {
         if is_right { Ok(()) } else { Err(Fault::Checksum) }
     }
 
+    /// Returns whether the end of the file follows the next `len` bytes, with a checksum that is right or turned off. Other
+    /// data may follow that end, so each byte is tried that looks like it.
+    #[cold]
+    fn finds_end(&mut self, len: u64) -> Option<bool> {
+        let is_within = !self.source.peek_at(len, 1)?.is_empty();
+        if !is_within || !self.has_checksum {
+            return Some(is_within);
+        }
+        let mut digest = self.digest.clone();
+        digest.update(&self.kept);
+        let mut ahead = 0;
+        loop {
+            let window = self.source.peek_at(ahead, WINDOW_BYTES as u64 + 8)?;
+            let Some(size @ 1..) = window.len().checked_sub(8) else { return Some(false) };
+            let mut done = 0;
+            for at in
+                memchr::memchr_iter(END, &window[..size]).filter(|&at| ahead + at as u64 >= len)
+            {
+                digest.update(&window[done..=at]);
+                done = at + 1;
+                let (stated, rest) = window[done..].split_at(8);
+                // Bitmaps have zeros, too. Only text follows a file: commands, or the mark of a transfer.
+                let is_off = stated == [0; 8]
+                    && rest.first().is_none_or(|byte| (b'\t'..=b'z').contains(byte));
+                if is_off || stated == digest.clone().finalize().to_le_bytes() {
+                    return Some(true);
+                }
+            }
+            digest.update(&window[done..size]);
+            ahead += size as u64;
+        }
+    }
+
     /// Reads `len` bytes.
     pub(super) fn pass(&mut self, mut len: u64) -> Result<(), Fault> {
+        if len.saturating_add(self.kept.len() as u64) > TRUSTED_BYTES && !self.is_trusted {
+            if self.finds_end(len) == Some(false) {
+                return Err(Fault::NoEnd);
+            }
+            self.is_trusted = true;
+        }
         while len > 0 {
             let arrived = match self.source.fill_buf() {
                 Ok([]) => return Err(Fault::Truncated),

@@ -12,7 +12,7 @@ use crate::persistence::backup::{BackupReader, Header, Item};
 use crate::resp::ArgsBuf;
 use crate::store::Value;
 use anyhow::{Context, Result, bail, ensure};
-use std::io::Read;
+use std::io::BufRead;
 use std::time::Duration;
 
 /// No key that a backup changes had expired this long before it began, even by the clock of another node.
@@ -20,7 +20,7 @@ const MARGIN_MS: u64 = 60_000;
 
 /// Loads the keys and libraries. `total` is the size of the file, if that is known.
 pub(super) fn load(
-    (mut reader, header): (BackupReader<impl Read>, &Header),
+    (mut reader, header): (BackupReader<impl BufRead>, &Header),
     total: Option<u64>,
     loader: &mut Loader,
 ) -> Result<Summary> {

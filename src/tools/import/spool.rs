@@ -1,10 +1,11 @@
 //! A queue of bytes in temporary files. A source drops a replica that reads too slowly, so one thread takes whatever it
 //! sends, however far the target lags.
 
+use crate::dump::peek::Peek;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::time::Duration;
 
@@ -82,8 +83,11 @@ impl Read for &Spool {
     }
 }
 
+/// The lengths that a running server sends are trusted.
+impl Peek for BufReader<&Spool> {}
+
 /// Creates a file that vanishes with the process.
-fn nameless_file() -> io::Result<File> {
+pub(super) fn nameless_file() -> io::Result<File> {
     let path = std::env::temp_dir().join(format!("larder-import-{:x}", fastrand::u64(..)));
     let file =
         OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
