@@ -16,7 +16,7 @@ use crate::dump::rdb::{Key, Reader, Record};
 use crate::resp::ErrorCode;
 use crate::slot::SlotSet;
 use crate::state::Server;
-use crate::store::{DATABASES_MAX, Policy};
+use crate::store::{DATABASES_MAX, Policy, Store};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::{self, File};
 use std::io::{BufReader, ErrorKind, Write};
@@ -70,7 +70,7 @@ fn keep(server: &Server) -> Result<()> {
 pub(crate) fn load_redis_files_once(
     server: &Server,
     files: &RedisFiles,
-    read_appended: fn(&Path, Take<'_>) -> Result<()>,
+    read_appended: fn(&Path, &Store, Take<'_>) -> Result<()>,
 ) -> Result<()> {
     let Some(directory) = server.saves.directory() else {
         // No later snapshot takes the place of the file, so every start loads it. A SAVE meanwhile would lose keys.
@@ -114,7 +114,7 @@ pub(crate) fn load_redis_files_once(
             write_mark(directory, LOADING)?;
         }
         store.budget.configure(store.budget.limit(), Policy::NoEviction);
-        let load_by = |read: fn(&Path, Take<'_>) -> Result<()>| {
+        let load_by = |read: &dyn Fn(&Path, Take<'_>) -> Result<()>| {
             load(server, |take| read(files.path(), take), store.budget.limit()).map_err(|error| {
                 anyhow!(
                     "cannot load {file}: {error:#}. The file is kept: move it away to start without it; `larder import` \
@@ -123,8 +123,8 @@ pub(crate) fn load_redis_files_once(
             })
         };
         match files {
-            RedisFiles::Dump(_) => load_by(read_dump),
-            RedisFiles::Appended(_) => load_by(read_appended),
+            RedisFiles::Dump(_) => load_by(&read_dump),
+            RedisFiles::Appended(_) => load_by(&|path, take| read_appended(path, store, take)),
             RedisFiles::Manual(path) => manual::load(server, path),
         }?;
         keep(server)?;

@@ -118,3 +118,29 @@ fn long_values_still_come_from_files_and_pipes() {
     stop(server);
     check(&site.alone(flags));
 }
+
+#[test]
+fn a_start_from_an_append_only_file_stays_near_maxmemory() {
+    let site = Site::new();
+    let set =
+        |number: u64, value: &[u8]| request(&[b"SET", format!("page:{number}").as_bytes(), value]);
+    let write =
+        |commands: Vec<Vec<u8>>| fs::write(site.path("appendonly.aof"), commands.concat()).unwrap();
+    let flags = "--dir . --appendonly yes --maxmemory 8mb";
+    // Such long values are not compressed.
+    let long = vec![b'x'; 1 << 20];
+    write((0..150).map(|number| set(number, &long)).collect());
+    let line = format!("server --bind {} --port {PORT} {flags}", site.host(1));
+    assert_refused_early(&site, &line, "maxmemory 8mb is full");
+
+    // Flushed keys do not count, and the others fit once they are compressed.
+    let flushed = (0..20).flat_map(|number| [set(number, &long), request(&[b"FLUSHDB"])]);
+    let mut commands: Vec<_> = flushed.collect();
+    commands.extend((0..2000).map(|number| set(number, &page(number))));
+    commands.insert(41, request(&[b"PEXPIREAT", b"page:0", b"1000"]));
+    commands.push(request(&[b"PERSIST", b"page:0"]));
+    write(commands);
+    let server = site.alone(flags);
+    assert_eq!(server.conn().cmd("DBSIZE").int(), 2000);
+    assert!(server.conn().cmd("GET page:0").text().as_bytes() == page(0));
+}

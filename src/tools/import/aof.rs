@@ -7,13 +7,14 @@ use super::scratch::Scratch;
 use super::sink::{Node, Sink};
 use super::skipped::name_key;
 use crate::command::{Found, Group, flag, renames};
-use crate::config::read_text;
+use crate::config::{format_size, read_text};
 use crate::dump::aof::{Truncated, is_manifest, listed, read_commands};
 use crate::dump::rdb::{Key, Reader, Record};
 use crate::persistence::Take;
 use crate::resp::renames::RENAMES;
 use crate::resp::{Args, ArgsBuf};
-use crate::store::{Access, DATABASES_MAX};
+use crate::stats::progress::note_compressing;
+use crate::store::{Access, DATABASES_MAX, SHARDS, Store};
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -61,8 +62,8 @@ pub(super) fn refuse_part(name: &str) -> Result<()> {
 }
 
 /// Gives a node that is starting the keys of a manifest's files, or of a single one.
-pub(crate) fn read_appended(path: &Path, take: Take<'_>) -> Result<()> {
-    let node = &mut Node { take, percent: 0 };
+pub(crate) fn read_appended(path: &Path, store: &Store, take: Take<'_>) -> Result<()> {
+    let node = &mut Node { store, take, percent: 0 };
     if is_manifest(path) { load_listed(path, node) } else { load_single(open(path)?, node) }
 }
 
@@ -114,6 +115,7 @@ impl State {
                 while let Some(record) = reader.next()? {
                     sink.show_read(self.done + reader.position(), self.total)?;
                     self.add(record, sink)?;
+                    self.make_room(sink)?;
                 }
                 start = reader.position();
             }
@@ -123,7 +125,10 @@ impl State {
                 // Redis records a renamed command under its new name.
                 let translated = renames::translate(RENAMES.get(), args).ok().flatten();
                 let args = translated.as_ref().map_or(args, ArgsBuf::args);
-                if propagated::is_write(&mut db, args)? { self.apply(db, args) } else { Ok(()) }
+                if propagated::is_write(&mut db, args)? {
+                    self.apply(db, args)?;
+                }
+                self.make_room(sink)
             })
         };
         if let Err(error) = read() {
@@ -140,6 +145,20 @@ impl State {
             self.is_bare_base = false;
         }
         self.done += input.bytes.unwrap_or(0);
+        Ok(())
+    }
+
+    /// Keeps the scratch store near the `maxmemory` of a starting node, or fails. The node's own limit applies only after all
+    /// commands have run, when the system may long have killed the process.
+    fn make_room(&self, sink: &dyn Sink) -> Result<()> {
+        let Some(node) = sink.store() else { return Ok(()) };
+        let (store, limit) = (&self.scratch.store, node.budget.limit());
+        let excess = || (store.budget.used() as u64).saturating_sub(limit);
+        if limit > 0 && excess() > limit / 8 {
+            store.compression.configure(node.compression.is_on());
+            store.compress_to(limit, true, DAWN, note_compressing);
+            ensure!(excess() <= limit / 16, "maxmemory {} is full: raise that", format_size(limit));
+        }
         Ok(())
     }
 
@@ -230,6 +249,9 @@ impl State {
             self.scratch.now = DAWN;
             let applied = self.scratch.call(selected, &args.from(0).collect::<Vec<_>>());
             applied.with_context(|| format!("cannot apply {}", propagated::name(args)))?;
+            // Nothing else frees the flushed keys of a scratch store.
+            let mut keyspace = self.scratch.store.lock_none(0, DAWN);
+            (0..SHARDS).for_each(|shard| while keyspace.sweep_dead(shard) {});
         }
         Ok(())
     }

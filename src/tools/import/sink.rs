@@ -5,6 +5,7 @@ use super::skipped::name_key;
 use crate::config::file::FILE;
 use crate::dump::rdb::Record;
 use crate::persistence::Take;
+use crate::store::Store;
 use anyhow::{Result, bail};
 
 pub(super) trait Sink {
@@ -16,6 +17,11 @@ pub(super) trait Sink {
     /// Returns whether the last append-only file may end within a command or transaction.
     fn accepts_truncated(&self) -> bool {
         false
+    }
+
+    /// Returns the store that gets the keys, if it is in this process.
+    fn store(&self) -> Option<&Store> {
+        None
     }
 
     /// Shows how many bytes of the source are read.
@@ -48,6 +54,7 @@ impl Sink for Loader {
 
 /// A node that is starting. Reading counts as the first half of the work.
 pub(super) struct Node<'a> {
+    pub(super) store: &'a Store,
     pub(super) take: Take<'a>,
     pub(super) percent: u64,
 }
@@ -63,6 +70,10 @@ impl Sink for Node<'_> {
 
     fn accepts_truncated(&self) -> bool {
         FILE.get().is_none_or(|file| file.at_start.value("aof-load-truncated") != "no")
+    }
+
+    fn store(&self) -> Option<&Store> {
+        Some(self.store)
     }
 
     fn show_read(&mut self, done: u64, total: Option<u64>) -> Result<()> {

@@ -5,6 +5,7 @@ use super::loader::Loader;
 use super::scratch::Scratch;
 use crate::persistence::{self, Inspected, Note};
 use crate::slot::{Rules, SlotSet};
+use crate::store::Policy;
 use anyhow::{Error, Result};
 use std::path::Path;
 
@@ -26,6 +27,9 @@ pub(super) fn newest_rules<'a>(notes: impl Iterator<Item = &'a Note>) -> Result<
 /// Loads a file.
 pub(super) fn read(file: Inspected, loader: &mut Loader) -> Result<Scratch> {
     let scratch = Scratch::default();
+    // With the node's limit, flushed keys are freed and values compressed. Otherwise they could take many times its memory.
+    scratch.store.budget.configure(file.summary.maxmemory, Policy::NoEviction);
+    scratch.store.compression.configure(true);
     if loader.target.is_changed() {
         loader.target.settle()?;
     }
