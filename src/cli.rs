@@ -13,6 +13,7 @@ mod options;
 mod redis_server;
 mod redis_url;
 mod target;
+mod time;
 mod tls;
 mod values;
 mod variables;

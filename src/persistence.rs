@@ -12,6 +12,7 @@
 mod background;
 pub(crate) mod backup;
 mod directory;
+pub(crate) mod excerpt;
 mod format;
 mod inspect;
 mod kept;
@@ -30,7 +31,7 @@ pub(crate) use directory::{is_used, remove_file};
 #[cfg(fuzzing)]
 pub use format::fuzz;
 pub(crate) use format::{Summary, is_snapshot};
-pub(crate) use inspect::{Inspected, inspect, is_blank, verify};
+pub(crate) use inspect::{Inspected, inspect, is_blank};
 pub(crate) use load::load;
 pub(crate) use log::{LOG_ROOM_BYTES, finish_log};
 pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_all_aside};

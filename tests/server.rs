@@ -15,6 +15,7 @@ mod sentinel;
 mod sizes;
 mod soak;
 mod stops;
+mod undo;
 
 use crate::tools::{Output, run_within};
 use crate::util::{Conn, Server, Value, free_port, larder_of, ok, wait_for};

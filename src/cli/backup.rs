@@ -1,7 +1,7 @@
 //! The command lines of `larder backup` and `larder restore`.
 
 use super::help::flag;
-use super::target;
+use super::{target, time};
 use crate::client::ClientOptions;
 use crate::config::{Misuse, port_of};
 use crate::tools::import::restore::{self, Request};
@@ -37,7 +37,8 @@ pub(super) fn restore_command() -> Command {
         .override_usage("larder restore [OPTIONS] <SOURCE>... [ADDR]")
         .after_help(
             "Examples:\n  larder restore cache.backup 10.0.0.3:6379\n  larder restore --check cache.backup\n  larder \
-             restore node-1/ node-2/ 10.0.0.3:6379\n\nADDR is a coordinator or a lone node. It refuses other writes until \
+             restore node-1/ node-2/ 10.0.0.3:6379\n  larder restore --until 14:05 /var/lib/larder 10.0.0.3:6379\n\n\
+             ADDR is a coordinator or a lone node. It refuses other writes until \
              the restore ends.\n\nExit code:\n  0  all was restored, or is whole\n  1  nothing or only a part was; the \
              output says which, and why\n  2  the command line is wrong",
         )
@@ -48,12 +49,14 @@ pub(super) fn restore_command() -> Command {
                 .num_args(1..)
                 .value_parser(value_parser!(PathBuf))
                 .help("A backup, - for standard input, or directories and files of nodes; then ADDR"),
-            switch("check", "Only verify the source, and show its time and contents")
+            switch("check", "Only verify the source, and show its times, contents and flushes")
                 .conflicts_with_all(["merge", "keys-only", "force"]),
-            switch("keys-only", "Leave the users and settings of the target as they are"),
+flag("until", None, "Load logs only up to a time, such as 14:05, \"2026-03-01 14:05:30 UTC\" or \"10m ago\"\nWithout a zone, it is local time.").value_name("TIME").value_parser(time::past),
+switch("salvage", "Load damaged files up to the damage, and say what is missing"),
+switch("keys-only", "Leave the users and settings of the target as they are"),
             switch("merge", "Keep the keys of the target, except those of the same name"),
             switch("unloaded", "Take the files that the nodes have set aside"),
-            switch("force", "Go on although this locks the own user out, or slots have no copy"),
+            switch("force", "Go on although this locks the own user out, or slots have no copy of that time"),
         ])
 }
 
@@ -94,5 +97,16 @@ pub(super) fn restore(matches: &ArgMatches) -> Result<ExitCode> {
     let [only_checks, keys_only, merges, unloaded, is_forced] =
         ["check", "keys-only", "merge", "unloaded", "force"].map(|name| matches.get_flag(name));
     let target = (!only_checks).then(|| options(addr, matches)).transpose()?;
-    restore::run(&Request { paths, target, merges, keys_only, is_forced, unloaded })
+    let until_ms = matches.get_one("until").copied();
+    let salvages = matches.get_flag("salvage");
+    restore::run(&Request {
+        paths,
+        target,
+        merges,
+        keys_only,
+        is_forced,
+        unloaded,
+        until_ms,
+        salvages,
+    })
 }

@@ -99,8 +99,7 @@ impl<R: BufRead> BackupReader<R> {
             kind = self.frame(u64::from_le_bytes(length))?;
         }
         let item = match kind {
-            RECORDS => Some(Item::Records(&self.content)),
-            COMPRESSED => self.inflater.records(&self.content).map(Item::Records),
+            RECORDS | COMPRESSED => self.inflater.block(kind, &self.content).map(Item::Records),
             LIBRARY => notice(&self.content).map(Item::Library),
             END => {
                 ensure!(u64::from_le_bytes(self.bytes()?) == offset, damaged(offset));

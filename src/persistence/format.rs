@@ -217,7 +217,11 @@ pub(super) struct Inflater {
 }
 
 impl Inflater {
-    pub(super) fn records(&mut self, frame: &[u8]) -> Option<&[u8]> {
+    /// Returns the records in a frame, or `None` if it has none or is invalid.
+    pub(super) fn block<'a>(&'a mut self, kind: u8, frame: &'a [u8]) -> Option<&'a [u8]> {
+        if kind != COMPRESSED {
+            return (kind == RECORDS).then_some(frame);
+        }
         self.block.clear();
         self.block.reserve_exact(COMPRESSED_BYTES_MAX);
         self.decompressor.decompress_to_buffer(frame, &mut self.block).ok()?;
@@ -232,6 +236,25 @@ pub(super) enum Frame<'a> {
     Library(Notice),
     /// A mark, or a piece of the note.
     Other,
+}
+
+/// What a scan passes.
+#[derive(Clone, Copy)]
+pub(super) enum Seen<'a> {
+    Frame {
+        offset: u64,
+        kind: u8,
+        content: &'a [u8],
+    },
+    /// A round has ended.
+    Round(&'a Rounds),
+}
+
+/// The result of a scan.
+pub(super) struct Scanned {
+    pub(super) rounds: Option<Rounds>,
+    /// Where the valid frames end.
+    pub(super) valid: u64,
 }
 
 pub(super) struct Reader<R> {
@@ -264,64 +287,79 @@ impl<R: Read + Seek> Reader<R> {
     /// Checks a whole log. What follows its last whole round is left out, unless it had been synced.
     pub(super) fn open_log(input: R, mut progress: impl FnMut()) -> Result<(Self, Rounds)> {
         let mut reader = Self::begin(input)?;
-        let (first, mut rounds) = (reader.offset, None::<Rounds>);
-        let mut changed = Vec::new();
-        let valid = loop {
-            let offset = reader.offset;
-            match reader.frame() {
-                Ok(MARK) => {
-                    let is_own =
-                        |mark: &Mark| rounds.as_ref().is_none_or(|it| it.last.log == mark.log);
-                    let Some(last) = mark(&reader.content).filter(is_own) else { break offset };
-                    let (base_bytes, mut pieces) = rounds
-                        .map_or((reader.offset, Frames::new()), |it| (it.base_bytes, it.pieces));
-                    pieces.extend(changed.drain(..));
-                    pieces.retain(|_, piece| !piece.is_empty());
-                    rounds = Some(Rounds { last, pieces, base_bytes, bytes: reader.offset });
-                }
-                Ok(NOTE) => match piece(&reader.content) {
-                    Some((subject, piece)) => changed.push((subject, piece.into())),
-                    None => break offset,
-                },
-                Ok(_) => progress(),
-                Err(error) if error.is::<io::Error>() => return Err(error),
-                Err(_) => break offset,
-            }
-        };
+        let first = reader.offset;
+        let Scanned { rounds, valid } = reader.scan(|_| progress())?;
         // A log gets its name only when its first round is synced.
         let rounds = rounds.with_context(|| damaged(valid))?;
-        ensure!(!reader.was_synced(valid, rounds.last.log)?, damaged(valid));
+        let later = reader.last_mark(valid, rounds.last.log)?;
+        ensure!(later.is_none_or(|mark| mark.synced <= valid), damaged(valid));
         reader.seek(first)?;
         reader.end = rounds.bytes;
         Ok((reader, rounds))
     }
 
-    /// Opens a log that has been checked.
-    pub(super) fn reopen_log(input: R, rounds: &Rounds) -> Result<Self> {
-        Ok(Reader { end: rounds.bytes, ..Self::begin(input)? })
+    /// Checks frames until one is invalid, or the file ends.
+    pub(super) fn scan(&mut self, mut see: impl FnMut(Seen<'_>)) -> Result<Scanned> {
+        let mut rounds = None::<Rounds>;
+        let mut changed = Vec::new();
+        let valid = loop {
+            let offset = self.offset;
+            match self.frame() {
+                Ok(MARK) => {
+                    let is_own =
+                        |mark: &Mark| rounds.as_ref().is_none_or(|it| it.last.log == mark.log);
+                    let Some(last) = mark(&self.content).filter(is_own) else { break offset };
+                    let (base_bytes, mut pieces) = rounds
+                        .map_or((self.offset, Frames::new()), |it| (it.base_bytes, it.pieces));
+                    pieces.extend(changed.drain(..));
+                    pieces.retain(|_, piece| !piece.is_empty());
+                    rounds = Some(Rounds { last, pieces, base_bytes, bytes: self.offset });
+                    rounds.iter().for_each(|rounds| see(Seen::Round(rounds)));
+                }
+                Ok(NOTE) => match piece(&self.content) {
+                    Some((subject, piece)) => changed.push((subject, piece.into())),
+                    None => break offset,
+                },
+                Ok(kind) => see(Seen::Frame { offset, kind, content: &self.content }),
+                Err(error) if error.is::<io::Error>() => return Err(error),
+                Err(_) => break offset,
+            }
+        };
+        Ok(Scanned { rounds, valid })
     }
 
-    /// Returns whether a later mark says that the byte at an offset had been synced.
-    fn was_synced(&mut self, offset: u64, log: u64) -> Result<bool> {
+    /// Opens the first bytes of a file, which have been checked.
+    pub(super) fn reopen(mut input: R, bytes: u64) -> Result<Self> {
+        input.rewind()?;
+        Ok(Reader { end: bytes, ..Self::begin(input)? })
+    }
+
+    /// Opens a log that has been checked.
+    pub(super) fn reopen_log(input: R, rounds: &Rounds) -> Result<Self> {
+        Self::reopen(input, rounds.bytes)
+    }
+
+    /// Returns the last mark of a log behind damage at an offset. It says whether the damaged bytes had been synced.
+    pub(super) fn last_mark(&mut self, offset: u64, log: u64) -> Result<Option<Mark>> {
         let head = [&[MARK][..], &MARK_BYTES.to_le_bytes(), &log.to_le_bytes()].concat();
         let mut window = Vec::new();
-        for start in (offset..self.end).step_by(WINDOW_BYTES as usize) {
+        for number in (0..(self.end - offset).div_ceil(WINDOW_BYTES)).rev() {
+            let start = offset + number * WINDOW_BYTES;
             self.seek(start)?;
             window.clear();
             self.input.by_ref().take(WINDOW_BYTES + head.len() as u64).read_to_end(&mut window)?;
-            for at in memchr::memmem::find_iter(&window, &head) {
+            for at in memchr::memmem::rfind_iter(&window, &head) {
                 self.seek(start + at as u64)?;
-                if self.frame().is_ok() && mark(&self.content).is_some_and(|it| it.synced > offset)
-                {
-                    return Ok(true);
+                if self.frame().is_ok() {
+                    return Ok(mark(&self.content));
                 }
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Checks the header.
-    fn begin(mut input: R) -> Result<Self> {
+    pub(super) fn begin(mut input: R) -> Result<Self> {
         let mut magic = Vec::new();
         input.by_ref().take(MAGIC.len() as u64).read_to_end(&mut magic)?;
         ensure!(!magic.starts_with(b"REDIS"), "it is an RDB file, which `larder import` reads");
@@ -342,8 +380,9 @@ impl<R: Read + Seek> Reader<R> {
             return Ok(None);
         }
         let frame = match self.frame()? {
-            RECORDS => Some(Frame::Records(&self.content)),
-            COMPRESSED => self.inflater.records(&self.content).map(Frame::Records),
+            kind @ (RECORDS | COMPRESSED) => {
+                self.inflater.block(kind, &self.content).map(Frame::Records)
+            }
             LIBRARY => notice(&self.content).map(Frame::Library),
             MARK | NOTE => Some(Frame::Other),
             _ => None,

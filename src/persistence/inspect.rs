@@ -8,8 +8,9 @@ use anyhow::{Context, Result};
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-const BUFFER_BYTES: usize = 256 << 10;
+pub(super) const BUFFER_BYTES: usize = 256 << 10;
 
 pub(super) fn failed(path: &Path) -> String {
     format!("cannot load {}", path.display())
@@ -22,6 +23,15 @@ pub(crate) struct Inspected {
     pub(crate) summary: Summary,
     /// Set if it is a log. After a load, only if the node has all its keys.
     pub(super) rounds: Option<Rounds>,
+    /// Set if only this part is to be loaded.
+    pub(super) prefix: Option<Prefix>,
+}
+
+/// The first bytes of a file. The file is kept open, since a running node may give its name to a newer one.
+#[derive(Clone)]
+pub(super) struct Prefix {
+    pub(super) file: Arc<File>,
+    pub(super) bytes: u64,
 }
 
 pub(super) fn input(path: &Path) -> Result<BufReader<File>> {
@@ -36,12 +46,16 @@ pub(crate) fn inspect(path: &Path) -> Result<Inspected> {
         }
         let rounds =
             Reader::open_log(input(path)?, || crate::stats::progress::note("checking the log"))?.1;
-        let Mark { unix_ms, used_memory, maxmemory, .. } = rounds.last;
-        let note = note::join(&rounds.pieces);
-        Ok((Summary { unix_ms, keys: 0, used_memory, maxmemory, note }, Some(rounds)))
+        Ok((summary_of(&rounds), Some(rounds)))
     };
     let (summary, rounds) = inspect().with_context(|| failed(path))?;
-    Ok(Inspected { path: path.to_owned(), summary, rounds })
+    Ok(Inspected { path: path.to_owned(), summary, rounds, prefix: None })
+}
+
+/// Describes a log as of its last round.
+pub(super) fn summary_of(rounds: &Rounds) -> Summary {
+    let Mark { unix_ms, used_memory, maxmemory, .. } = rounds.last;
+    Summary { unix_ms, keys: 0, used_memory, maxmemory, note: note::join(&rounds.pieces) }
 }
 
 /// Checks all frames of a snapshot. Those of a log are checked already.

@@ -2,7 +2,7 @@
 
 use super::directory::{self, is_log};
 use super::format::{Frame, Reader, damaged};
-use super::inspect::{Inspected, failed, input};
+use super::inspect::{BUFFER_BYTES, Inspected, Prefix, failed, input};
 use super::kept;
 use crate::command::Replay;
 use crate::command::scripting::library;
@@ -43,9 +43,12 @@ pub(crate) fn load(
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Inspected> {
     let store = server.store.as_ref().context("a coordinator has no keys")?;
-    let (began, Inspected { path, summary, rounds }) = (Instant::now(), &inspected);
-    let open = || match rounds {
-        Some(rounds) => {
+    let (began, Inspected { path, summary, rounds, prefix }) = (Instant::now(), &inspected);
+    let open = || match (prefix, rounds) {
+        (Some(Prefix { file, bytes }), _) => {
+            Reader::reopen(BufReader::with_capacity(BUFFER_BYTES, file.try_clone()?), *bytes)
+        }
+        (None, Some(rounds)) => {
             let bytes = path.metadata()?.len().saturating_sub(rounds.bytes);
             if bytes > 0 {
                 tracing::warn!(
@@ -55,7 +58,7 @@ pub(crate) fn load(
             }
             Reader::reopen_log(input(path)?, rounds)
         }
-        None => Ok(Reader::open(input(path)?)?.0),
+        (None, None) => Ok(Reader::open(input(path)?)?.0),
     };
     let reader = open().with_context(|| failed(path))?;
     let (file, kind, now) = (path.display(), kind_of(path), || server.now_us() / 1000);

@@ -8,6 +8,7 @@ mod aof;
 mod backup;
 mod directories;
 mod file;
+mod findings;
 mod follow;
 mod input;
 mod lease;

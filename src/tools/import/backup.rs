@@ -18,17 +18,28 @@ use std::time::Duration;
 /// No key that a backup changes had expired this long before it began, even by the clock of another node.
 const MARGIN_MS: u64 = 60_000;
 
+/// How a backup ends.
+pub(super) enum End {
+    Whole(Summary),
+    /// The rest cannot be read, for this reason. What came before is loaded.
+    Damaged(anyhow::Error),
+}
+
 /// Loads the keys and libraries. `total` is the size of the file, if that is known.
 pub(super) fn load(
     (mut reader, header): (BackupReader<impl BufRead>, &Header),
     total: Option<u64>,
     loader: &mut Loader,
-) -> Result<Summary> {
+) -> Result<End> {
     // A later record may remove a TTL that has passed by now.
     loader.target.time = header.unix_ms.min(loader.target.now()).saturating_sub(MARGIN_MS).max(1);
     let mut restorer = Restorer { loader, arriving: None, scratch: Scratch::default() };
     loop {
-        match reader.next()? {
+        let item = match reader.next() {
+            Ok(item) => item,
+            Err(error) => return Ok(End::Damaged(error)),
+        };
+        match item {
             Item::Records(block) => {
                 Records(block).try_for_each(|record| restorer.apply(record?))?
             }
@@ -36,7 +47,7 @@ pub(super) fn load(
                 restorer.loader.add(Imported::Library(notice.code.context(Damaged)?.to_vec()))?;
             }
             Item::End(_) if restorer.arriving.is_some() => bail!(Damaged),
-            Item::End(summary) => return Ok(summary),
+            Item::End(summary) => return Ok(End::Whole(summary)),
         }
         restorer.loader.report(reader.offset, total);
     }

@@ -7,7 +7,8 @@ use crate::client::outcome::remark;
 use crate::cluster::failover::tenures::Source;
 use crate::command::lookup;
 use crate::journal::frame;
-use crate::persistence::{self, Inspected, Note};
+use crate::persistence::excerpt::{Excerpt, Extent};
+use crate::persistence::{self, Note};
 use crate::slot::{SLOTS, SlotSet};
 use crate::state::durability::replication::Kind;
 use crate::state::transactions::ledger::{Undecided, undecided};
@@ -15,12 +16,67 @@ use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+/// Finds the part of a file that is to be loaded.
+type ReadFile<'a> = &'a mut dyn FnMut(&Path) -> Result<Excerpt>;
+
 /// A file, and the slots that come from it.
 pub(super) struct Copy {
-    pub(super) file: Inspected,
+    pub(super) excerpt: Excerpt,
     /// `None` unless it is from a cluster with tenures. Then it has any keys, and says nothing of slots.
     note: Option<Note>,
     pub(super) slots: SlotSet,
+}
+
+impl Copy {
+    pub(super) fn is_used(&self) -> bool {
+        !self.slots.is_empty()
+    }
+
+    /// Returns whether it is a log or a final snapshot. A node goes on writing after any other snapshot.
+    pub(super) fn has_last_writes(&self) -> bool {
+        self.note
+            .as_ref()
+            .is_some_and(|note| self.continues() || note.provenance.source != Source::Snapshot)
+    }
+
+    /// Returns whether it is a log that has rounds before and after the time of `--until`.
+    fn continues(&self) -> bool {
+        self.excerpt.extent == Extent::Whole
+            && self.excerpt.history.as_ref().is_some_and(|it| it.continues)
+    }
+
+    /// Returns whether this whole copy makes a fragment useless for its slots.
+    fn is_better_than(&self, fragment: &Copy) -> bool {
+        let is_later = self.unix_ms() > fragment.unix_ms();
+        match (&self.note, &fragment.note) {
+            (Some(own), Some(other)) => {
+                is_later
+                    || self.has_last_writes()
+                        && own.provenance.position.0 >= other.provenance.position.0
+            }
+            (Some(_), None) => is_later || self.has_last_writes(),
+            (None, _) => is_later && self.path().parent() == fragment.path().parent(),
+        }
+    }
+
+    /// Returns the slots of which the file may have keys.
+    fn held(&self) -> SlotSet {
+        self.note.as_ref().map_or_else(SlotSet::all, Note::slots)
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.excerpt.file.summary.unix_ms
+    }
+
+    fn path(&self) -> &Path {
+        &self.excerpt.file.path
+    }
+}
+
+fn union(sets: impl Iterator<Item = SlotSet>) -> SlotSet {
+    let mut all = SlotSet::default();
+    sets.for_each(|slots| all.add(&slots));
+    all
 }
 
 /// Returns a directory, and those one level below it, as `up` has them.
@@ -37,13 +93,17 @@ pub(super) fn has_set_aside(paths: &[PathBuf]) -> bool {
     all.any(|directory| !persistence::files(&directory, true).is_empty())
 }
 
-/// Returns the files among some paths, and in directories. Of those of a node outside a cluster, it returns the one that
-/// the node would load.
-fn files(paths: &[PathBuf], are_set_aside: bool) -> Result<Vec<Copy>> {
+/// Returns the files among some paths, and in directories. Of those of a node outside a cluster, it returns only one
+/// whole copy: that which the node would load.
+fn files(paths: &[PathBuf], are_set_aside: bool, read: ReadFile<'_>) -> Result<Vec<Copy>> {
     let mut copies = Vec::new();
-    let inspect = |path: &Path| {
-        let file = persistence::inspect(path)?;
-        anyhow::Ok(Copy { note: Note::read(&file.summary.note), file, slots: SlotSet::default() })
+    let mut inspect = |path: &Path| {
+        let excerpt = read(path)?;
+        anyhow::Ok(Copy {
+            note: Note::read(&excerpt.file.summary.note),
+            excerpt,
+            slots: SlotSet::default(),
+        })
     };
     for path in paths {
         if !path.is_dir() {
@@ -52,8 +112,13 @@ fn files(paths: &[PathBuf], are_set_aside: bool) -> Result<Vec<Copy>> {
         }
         let before = copies.len();
         for directory in directories(path)? {
-            for (at, path) in persistence::files(&directory, are_set_aside).iter().enumerate() {
-                copies.extend(Some(inspect(path)?).filter(|copy| at == 0 || copy.note.is_some()));
+            let mut has_whole = false;
+            for path in persistence::files(&directory, are_set_aside) {
+                let copy = inspect(&path)?;
+                if !has_whole || copy.note.is_some() || copy.excerpt.damage.is_some() {
+                    has_whole |= copy.excerpt.extent == Extent::Whole;
+                    copies.push(copy);
+                }
             }
         }
         let name = path.display();
@@ -70,20 +135,44 @@ fn files(paths: &[PathBuf], are_set_aside: bool) -> Result<Vec<Copy>> {
 }
 
 /// Returns all files, the oldest first, with the slots of which each has the newest copy.
-pub(super) fn choose(paths: &[PathBuf], are_set_aside: bool) -> Result<Vec<Copy>> {
-    let mut copies = files(paths, are_set_aside)?;
-    copies.sort_by_key(|copy| copy.file.summary.unix_ms);
+pub(super) fn choose(
+    paths: &[PathBuf],
+    are_set_aside: bool,
+    read: ReadFile<'_>,
+) -> Result<Vec<Copy>> {
+    let mut copies = files(paths, are_set_aside, read)?;
+    copies.sort_by_key(Copy::unix_ms);
+    choose_whole(&mut Vec::from_iter(
+        copies.iter_mut().filter(|it| it.excerpt.extent == Extent::Whole),
+    ))?;
+    // A fragment adds its keys to an older snapshot. It would bring back old values into any better copy.
+    for at in 0..copies.len() {
+        let fragment = &copies[at];
+        if fragment.excerpt.extent == Extent::Fragment {
+            let better = copies
+                .iter()
+                .filter(|it| it.excerpt.extent == Extent::Whole)
+                .filter(|it| it.is_better_than(fragment));
+            copies[at].slots = fragment.held().without(&union(better.map(|it| it.slots.clone())));
+        }
+    }
+    Ok(copies)
+}
+
+fn choose_whole(copies: &mut [&mut Copy]) -> Result<()> {
     let noted =
-        || copies.iter().filter_map(|copy| Some((copy.file.path.display(), copy.note.as_ref()?)));
+        || copies.iter().filter_map(|copy| Some((copy.path().display(), copy.note.as_ref()?)));
     let Some((first, of_first)) = noted().next() else {
         copies.iter_mut().for_each(|copy| copy.slots = SlotSet::all());
-        return Ok(copies);
+        return Ok(());
     };
     if let Some((other, _)) =
         noted().find(|(_, it)| it.provenance.cluster != of_first.provenance.cluster)
     {
         bail!("{first} and {other} are from different clusters: name the files of one");
     }
+    // A log dates a write a little later than it happens. A snapshot from in between would have the mistake.
+    let logged = union(copies.iter().filter(|it| it.continues()).map(|it| it.held()));
     let mut newest = vec![None; SLOTS];
     for (at, note) in copies.iter().enumerate().filter_map(|(at, it)| Some((at, it.note.as_ref()?)))
     {
@@ -92,20 +181,56 @@ pub(super) fn choose(paths: &[PathBuf], are_set_aside: bool) -> Result<Vec<Copy>
                 epoch,
                 note.provenance.position,
                 note.provenance.source == Source::Final,
+                copies[at].excerpt.damage.is_none(),
                 at,
             ));
-            run.for_each(|slot| newest[usize::from(slot)] = newest[usize::from(slot)].max(rank));
+            run.filter(|&slot| copies[at].has_last_writes() || !logged.has(slot))
+                .for_each(|slot| newest[usize::from(slot)] = newest[usize::from(slot)].max(rank));
         }
     }
     for (slot, rank) in (0..).zip(newest) {
         rank.into_iter().for_each(|(.., at)| copies[at].slots.insert(slot..slot + 1));
     }
-    Ok(copies)
+    Ok(())
 }
 
 /// Returns the number of slots without any copy.
 pub(super) fn missing(copies: &[Copy]) -> usize {
-    SLOTS.saturating_sub(copies.iter().map(|copy| copy.slots.len()).sum())
+    SLOTS - union(copies.iter().map(|copy| copy.slots.clone())).len()
+}
+
+/// Returns the number of slots whose state at the time of `--until` no file has: their files end before it, or begin after it.
+pub(super) fn outdated(copies: &[Copy]) -> usize {
+    let uncovered = |late: &Copy| {
+        let logs = copies
+            .iter()
+            .filter(|it| it.excerpt.extent == Extent::Whole && it.excerpt.history.is_some());
+        let covers = |log: &&Copy| match (&log.note, &late.note) {
+            // If a primary's log ends within its term, there were no later writes.
+            (Some(Note { provenance: own, .. }), Some(later)) => {
+                log.continues()
+                    || own.is_log() && !own.is_copy && own.position.0 == later.provenance.position.0
+            }
+            (Some(_), None) => log.continues(),
+            (None, _) => log.path().parent() == late.path().parent(),
+        };
+        late.held().without(&union(logs.filter(covers).map(Copy::held)))
+    };
+    union(copies.iter().filter(|it| it.excerpt.extent == Extent::TooNew).map(uncovered)).len()
+}
+
+/// Returns an error for the first damaged file that may have the newest copy of a slot.
+pub(super) fn check_damage(copies: &[Copy]) -> Result<()> {
+    for copy in copies {
+        let Some(damage) = &copy.excerpt.damage else { continue };
+        // Only the intact end of a snapshot says for sure how new the file is.
+        let newer = copies.iter().filter(|it| it.unix_ms() > damage.last_ms || it.continues());
+        let newer = union(newer.map(|it| it.slots.clone()));
+        let is_superseded =
+            damage.end.is_some() && !copy.is_used() && copy.held().without(&newer).is_empty();
+        ensure!(is_superseded, "cannot load {}: {}", copy.path().display(), damage.reason);
+    }
+    Ok(())
 }
 
 /// Returns the transactions across nodes that a file's node had not forgotten.
@@ -113,20 +238,26 @@ fn transactions(copy: &Copy) -> Result<Vec<Undecided>> {
     let notes = frame::notes(copy.note.as_ref().map_or(&[], |note| &note.frames))?;
     let notes = notes.into_iter().filter(|&(kind, _)| kind == Kind::Ledger as u8).map(|it| it.1);
     let parts = undecided(notes, |args| Some(lookup(args).ok()?.id));
-    parts.with_context(|| format!("{} is damaged", copy.file.path.display()))
+    parts.with_context(|| format!("{} is damaged", copy.path().display()))
 }
 
 pub(super) fn load(copies: Vec<Copy>, loader: &mut Loader) -> Result<()> {
-    let rules = newest_rules(copies.iter().filter_map(|copy| copy.note.as_ref()))?;
+    let rules = newest_rules(
+        copies
+            .iter()
+            .filter(|copy| copy.excerpt.extent != Extent::TooNew)
+            .filter_map(|copy| copy.note.as_ref()),
+    )?;
     let mut committed = BTreeSet::new();
-    for copy in copies.iter().filter(|copy| !copy.slots.is_empty()) {
+    for copy in copies.iter().filter(|copy| copy.is_used()) {
         committed.extend(transactions(copy)?.iter().filter(|it| it.is_committed).map(|it| it.id));
     }
-    let mut copies = copies.into_iter().filter(|copy| !copy.slots.is_empty()).peekable();
+    let newest = copies.iter().rposition(|it| it.is_used() && it.excerpt.extent == Extent::Whole);
     let mut seen = SlotSet::default();
-    while let Some(copy) = copies.next() {
-        let (parts, path) = (transactions(&copy)?, copy.file.path.clone());
-        let (unix_ms, mut scratch) = (copy.file.summary.unix_ms, read(copy.file, loader)?);
+    for (at, copy) in copies.into_iter().enumerate().filter(|(_, copy)| copy.is_used()) {
+        let is_whole = copy.excerpt.extent == Extent::Whole;
+        let (parts, path) = (transactions(&copy)?, copy.path().to_owned());
+        let (unix_ms, mut scratch) = (copy.unix_ms(), read(copy.excerpt.file, loader)?);
         // Another node has applied its part of these.
         for part in parts.into_iter().filter(|part| committed.contains(&part.id)) {
             scratch.now = part.now.unwrap_or(unix_ms);
@@ -134,7 +265,7 @@ pub(super) fn load(copies: Vec<Copy>, loader: &mut Loader) -> Result<()> {
                 scratch.execute(db, crate::resp::Proto::Resp2, request.args());
             }
         }
-        if copies.peek().is_some() {
+        if Some(at) < newest {
             // Libraries belong to the whole cluster, so the newest file has them.
             scratch.server.scripts.libraries.flush();
         }
@@ -142,7 +273,7 @@ pub(super) fn load(copies: Vec<Copy>, loader: &mut Loader) -> Result<()> {
         scratch.send_some(loader, true, &mut |key| {
             let slot = rules.slot_of(key);
             own.insert(slot..slot + 1);
-            overlaps |= copy.note.is_none() && seen.has(slot);
+            overlaps |= is_whole && copy.note.is_none() && seen.has(slot);
             copy.slots.has(slot) && !overlaps
         })?;
         ensure!(

@@ -1,24 +1,27 @@
 //! `larder restore`: an import of a backup, with its users and settings, or of the directories of nodes.
 
+use super::backup::{self, End};
 use super::directories::{self, Copy};
+use super::findings::{self, moment};
 use super::input::{self, Input};
 use super::loader::{Loader, counted};
 use super::scratch::Scratch;
 use super::wire::{items, text};
-use super::{Rules, backup, conclude};
+use super::{Rules, conclude};
 use crate::acl;
 use crate::client::ClientOptions;
-use crate::client::human::{bytes, duration, thousands};
+use crate::client::human::thousands;
 use crate::client::outcome::{exit_code, remark};
 use crate::client::progress::Progress;
 use crate::command::lookup;
+use crate::config::Misuse;
 use crate::journal::Records;
 use crate::logging::print_line;
 use crate::persistence::backup::{BackupReader, Header, Item, is_backup};
-use crate::persistence::{self, Inspected, Summary, is_snapshot};
+use crate::persistence::excerpt::Excerpt;
+use crate::persistence::{Summary, is_snapshot};
 use crate::resp::ArgsBuf;
 use crate::slot::SLOTS;
-use crate::stats::now_us;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -39,47 +42,123 @@ pub(crate) struct Request {
     pub(crate) is_forced: bool,
     /// Takes the files that nodes have set aside.
     pub(crate) unloaded: bool,
+    /// Leaves out what was written after these Unix milliseconds.
+    pub(crate) until_ms: Option<u64>,
+    /// Loads damaged files as far as they can be read.
+    pub(crate) salvages: bool,
+}
+
+impl Request {
+    fn rules(&self) -> Rules {
+        Rules { skips_unsupported: false, merges: self.merges }
+    }
+
+    /// Adds to an error that the target is as it was.
+    fn unchanged(&self, error: anyhow::Error) -> anyhow::Error {
+        match self.target {
+            Some(_) => {
+                anyhow!("{}. Nothing was restored", format!("{error:#}").trim_end_matches('.'))
+            }
+            None => error,
+        }
+    }
 }
 
 pub(crate) fn run(request: &Request) -> Result<ExitCode> {
-    exit_code(restore(request).map(|()| true))
+    exit_code(match open_backup(&request.paths) {
+        Ok(Some(input)) => restore_backup(input, request),
+        Ok(None) => restore_files(request),
+        Err(error) => Err(request.unchanged(error)),
+    })
 }
 
-fn restore(request: &Request) -> Result<()> {
-    let unchanged = |error: anyhow::Error| match request.target {
-        Some(_) => anyhow!("{}. Nothing was restored", format!("{error:#}").trim_end_matches('.')),
-        None => error,
-    };
-    let rules = Rules { skips_unsupported: false, merges: request.merges };
-    let Some(mut input) = open_backup(&request.paths).map_err(unchanged)? else {
-        let copies = directories::choose(&request.paths, request.unloaded).map_err(unchanged)?;
-        list(&copies);
-        if !request.unloaded && directories::has_set_aside(&request.paths) {
-            remark("The nodes have set files aside, which --unloaded takes instead.");
-        }
-        let missing = directories::missing(&copies);
-        let Some(target) = &request.target else { return check_files(copies, missing) };
-        if missing > 0 && !request.is_forced {
-            return Err(unchanged(anyhow!(
-                "{missing} of {SLOTS} slots have no copy: add the directories of the other nodes, or --force"
-            )));
-        }
-        let mut loader = Loader::connect(target, rules)?;
-        return conclude(directories::load(copies, &mut loader), &mut loader, rules);
-    };
+fn advise_salvage(error: anyhow::Error) -> anyhow::Error {
+    anyhow!("{error:#}. --salvage loads what can be read")
+}
+
+/// Returns whether no damage has kept it from reading all.
+fn restore_files(request: &Request) -> Result<bool> {
+    let copies = choose(request).map_err(|error| request.unchanged(error))?;
+    let is_whole = directories::check_damage(&copies).is_ok();
+    if let Some(target) = &request.target {
+        let mut loader = Loader::connect(target, request.rules())?;
+        conclude(directories::load(copies, &mut loader), &mut loader, request.rules())?;
+    } else if is_whole {
+        print_line("These files are whole.");
+    }
+    if !is_whole {
+        remark("Files are damaged: what is listed as missing is lost, unless another copy has it.");
+    }
+    Ok(is_whole)
+}
+
+/// Checks and lists the files of nodes. Fails if they lack more than the command line allows.
+fn choose(request: &Request) -> Result<Vec<Copy>> {
+    let until_ms = request.until_ms;
+    until_ms.inspect(|&it| print_line(&format!("Reading up to {}.", findings::exact(it))));
+    let mut shown = Instant::now();
+    let copies = directories::choose(&request.paths, request.unloaded, &mut |path| {
+        let mut progress = Progress::new("");
+        Excerpt::of(path, until_ms, &mut |done, total| {
+            if shown.elapsed() >= REPORT_EVERY {
+                shown = Instant::now();
+                progress
+                    .show_status(Some((done, total)), &format!("of {} checked", path.display()));
+            }
+        })
+    })?;
+    let only_checks = request.target.is_none();
+    findings::list(&copies, only_checks || request.salvages || until_ms.is_some());
+    if only_checks {
+        findings::suggest_undo(&copies);
+    }
+    if !request.unloaded && directories::has_set_aside(&request.paths) {
+        remark("The nodes have set files aside, which --unloaded takes instead.");
+    }
+    if !request.salvages {
+        directories::check_damage(&copies).map_err(advise_salvage)?;
+    }
+    let (outdated, missing) = (directories::outdated(&copies), directories::missing(&copies));
+    ensure!(
+        outdated == 0 || missing < SLOTS,
+        "no file reaches back to that time: give a later one, or restore a backup"
+    );
+    ensure!(
+        outdated == 0 || request.is_forced,
+        "no log has {outdated} of {SLOTS} slots as of that time: give a later one, or restore with --force to take the older copies above"
+    );
+    ensure!(
+        missing == 0 || request.is_forced,
+        "{missing} of {SLOTS} slots have no copy: add the directories of the other nodes, or restore with --force"
+    );
+    print_line(findings::atomicity(&copies, until_ms.is_some()));
+    Ok(copies)
+}
+
+/// Returns whether the backup is whole.
+fn restore_backup(mut input: Input, request: &Request) -> Result<bool> {
+    if request.until_ms.is_some() {
+        bail!(Misuse(format!(
+            "{} is a backup, which has only one moment: --until needs the directories of nodes",
+            input.name
+        )));
+    }
+    let rules = request.rules();
     let Some(target) = &request.target else {
         let (header, summary, libraries) = check(&mut input)?;
         describe(&input.name, &header, &summary, &libraries);
-        return Ok(());
+        return Ok(true);
     };
     let mut loader = Loader::connect(target, rules)?;
-    if input.bytes.is_some() {
-        check(&mut input).map_err(unchanged)?;
+    if input.bytes.is_some() && !request.salvages {
+        check(&mut input).map_err(|error| request.unchanged(error))?;
         input.rewind()?;
         // The first connection may have been idle for longer than the server's `timeout`.
         loader = Loader::connect(target, rules)?;
     }
-    conclude(load(input, &mut loader, request, target), &mut loader, rules)
+    let loaded = load(input, &mut loader, request, target);
+    let is_whole = matches!(loaded, Ok(true));
+    conclude(loaded.map(drop), &mut loader, rules).map(|()| is_whole)
 }
 
 /// Opens the source if it is a backup, and returns `None` for files and directories of nodes.
@@ -111,7 +190,7 @@ fn check(input: &mut Input) -> Result<(Header, Summary, Vec<String>)> {
     let read = || {
         let (mut reader, header) = BackupReader::open(&mut input.reader)?;
         loop {
-            match reader.next()? {
+            match reader.next().map_err(advise_salvage)? {
                 Item::Records(block) => Records(block).try_for_each(|record| record.map(drop))?,
                 Item::Library(notice) => libraries.push(notice.name),
                 Item::End(summary) => return anyhow::Ok((header, summary, libraries)),
@@ -123,15 +202,6 @@ fn check(input: &mut Input) -> Result<(Header, Summary, Vec<String>)> {
         }
     };
     read().with_context(|| format!("cannot read {}", input.name))
-}
-
-fn moment(unix_ms: u64) -> String {
-    let time = chrono::DateTime::from_timestamp(unix_ms as i64 / 1000, 0).unwrap_or_default();
-    format!(
-        "{} UTC, {} ago",
-        time.naive_utc(),
-        duration((now_us() / 1000).saturating_sub(unix_ms) / 1000)
-    )
 }
 
 fn describe(name: &str, header: &Header, summary: &Summary, libraries: &[String]) {
@@ -149,46 +219,13 @@ fn describe(name: &str, header: &Header, summary: &Summary, libraries: &[String]
     }
 }
 
-fn list(copies: &[Copy]) {
-    let size = |file: &Inspected| file.path.metadata().map_or(0, |about| about.len());
-    for Copy { file, slots, .. } in copies {
-        let used = match slots.len() {
-            0 => "not used".to_owned(),
-            SLOTS => "all its keys".to_owned(),
-            count => counted(count as u64, "slot"),
-        };
-        let (name, time) = (file.path.display(), moment(file.summary.unix_ms));
-        print_line(&format!("{name} ({}): {used}; {time}", bytes(size(file))));
-    }
-    let largest = |is_used: bool| {
-        let files = copies.iter().filter(|copy| copy.slots.is_empty() != is_used);
-        files.map(|copy| size(&copy.file)).max().unwrap_or(0)
-    };
-    if largest(false) > 2 * largest(true) {
-        remark(
-            "Older files are much larger. If the nodes have started empty since, name those files instead.",
-        );
-    }
-}
-
-fn check_files(copies: Vec<Copy>, missing: usize) -> Result<()> {
-    for copy in copies.iter().filter(|copy| !copy.slots.is_empty()) {
-        persistence::verify(&copy.file)?;
-    }
-    ensure!(
-        missing == 0,
-        "{missing} of {SLOTS} slots have no copy: add the directories of the other nodes"
-    );
-    print_line("These files are whole.");
-    Ok(())
-}
-
+/// Returns whether the backup is whole.
 fn load(
     mut input: Input,
     loader: &mut Loader,
     request: &Request,
     login: &ClientOptions,
-) -> Result<()> {
+) -> Result<bool> {
     let cannot_read = || format!("cannot restore {}", input.name);
     let (reader, mut header) = BackupReader::open(&mut input.reader).with_context(cannot_read)?;
     if request.keys_only {
@@ -219,7 +256,13 @@ fn load(
             bail!("cannot set {name}: {error}. --keys-only leaves the settings out");
         }
     }
-    let summary = backup::load((reader, &header), input.bytes, loader).with_context(cannot_read)?;
+    let end =
+        match backup::load((reader, &header), input.bytes, loader).with_context(cannot_read)? {
+            End::Damaged(error) if !request.salvages => {
+                return Err(advise_salvage(error).context(cannot_read()));
+            }
+            end => end,
+        };
     loader.target.end()?;
     let users = acl::by_name(&header.users).map_err(|error| anyhow!("{}", error.text()))?;
     // Its own rights are needed until the end.
@@ -246,9 +289,22 @@ fn load(
             "A node on its own keeps users and settings until it stops: put them into its files, as CONFIG REWRITE and ACL SAVE do.",
         );
     }
+    let summary = match end {
+        End::Whole(summary) => summary,
+        End::Damaged(error) => {
+            remark(&format!("Only a part of {} can be read: {error:#}.", input.name));
+            loader.farewell = Some(format!(
+                "Salvaged about {} of {}, {users} and {settings}. Other keys and functions are missing. Transactions may \
+                 be torn, and values outdated.",
+                thousands(loader.target.stored.min(header.keys)),
+                counted(header.keys, "key")
+            ));
+            return Ok(false);
+        }
+    };
     let (keys, time) = (counted(summary.keys, "key"), moment(summary.unix_ms));
     loader.farewell = Some(format!("Restored {keys}, {users} and {settings} as of {time}."));
-    Ok(())
+    Ok(true)
 }
 
 /// Returns how these users would keep the own one from changing them again, or let anybody in. `is_open`: the target
