@@ -33,6 +33,11 @@ groups:
         for: 1m
         annotations:
           summary: "a disk has no room for the next save or rewrite: see `larder cluster status`"
+      - alert: LarderOutdatedDump
+        expr: larder_warning{kind="outdated_dump"} == 1
+        for: 10m
+        annotations:
+          summary: "{{ $labels.instance }} has a dump.rdb of Redis, which backup jobs may still copy: see its /healthz"
       - alert: LarderVoterDown
         expr: max(larder_warning{kind="voter_down"}) == 1
         for: 1m

@@ -168,6 +168,7 @@ pub(crate) mod life;
 mod links;
 pub(crate) mod metadata;
 pub(crate) mod migration;
+pub(crate) mod outlook;
 mod ports;
 mod protocol;
 mod rules;

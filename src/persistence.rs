@@ -20,6 +20,7 @@ mod load;
 mod log;
 mod manual;
 mod member;
+mod named;
 mod note;
 mod put_back;
 mod rdb;

@@ -20,8 +20,8 @@ mod tests;
 use super::failover::pairs::Duty;
 use super::failover::tenures::Provenance;
 use super::lease::Lease;
+use super::outlook::Outlook;
 use super::rules::{LEASE_MS, MARGIN_MS, SILENT_MS};
-use super::status::outlook::Outlook;
 use deadline::{Deadline, Time};
 
 /// How long a leaving node waits for a new lease: below feature level 2, or if all coordinators end meanwhile, ...

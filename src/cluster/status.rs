@@ -3,7 +3,6 @@
 pub(super) mod leavers;
 pub(crate) mod machines;
 pub(super) mod outages;
-pub(crate) mod outlook;
 pub(super) mod protection;
 pub(super) mod roster;
 pub(super) mod service;

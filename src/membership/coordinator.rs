@@ -327,7 +327,12 @@ impl<N: Connections> Driver<N> {
                 let now = now_ms();
                 self.check_origin(now, &origin);
                 self.step_down_if_superseded(&origin);
-                if !self.take_offer(id, &grant, &origin.offer) || !self.enrolment.admits(&grant) {
+                // A former leader has the cluster's id in its log. It must not wait for a disk that may hang.
+                let has_cluster =
+                    self.follower.cluster_table().cluster.is_some() && self.is_in_group();
+                if !self.take_offer(id, &grant, &origin.offer)
+                    || !(self.enrolment.admits(&grant) || has_cluster)
+                {
                     return;
                 }
                 self.monitor.granted(now, id, &origin.address);

@@ -550,6 +550,7 @@ impl Driver {
                 self.end_handover(&taken);
             }
         }
+        self.guard_rebalancing(now);
         self.copier.advance(now);
         self.check_imports();
         self.bequeath();

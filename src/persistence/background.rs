@@ -2,9 +2,8 @@
 
 use super::directory::{self, LATEST, LOG};
 use super::kept::{self, Known};
+use super::manual;
 use super::save::{Content, NO_KEYS, save};
-use super::{log, manual};
-use crate::config::Setting;
 use crate::config::file::{FILE, manual_snapshot};
 use crate::durable::{deferred, reserve};
 use crate::slot::SlotSet;
@@ -58,11 +57,7 @@ fn is_suspended(server: &Server) -> bool {
 /// Returns whether a rule asks for a save, this long after the last one.
 fn is_due(server: &Server, elapsed: Duration) -> bool {
     let Some(store) = server.store.as_ref().filter(|_| !is_suspended(server)) else { return false };
-    let rules = server.config.text_of(Setting::Save);
-    // The log has all that such a snapshot would have, which would only take room and disk time.
-    if log::is_wanted(server) && are_default(server, &rules) {
-        return false;
-    }
+    let rules = server.save_rules();
     let numbers: Vec<u64> = rules.split(' ').filter_map(|word| word.parse().ok()).collect();
     let ripe = numbers.as_chunks().0.iter().filter(|[seconds, _]| elapsed.as_secs() >= *seconds);
     let least = ripe.map(|[_, changes]| *changes).min();
@@ -71,12 +66,6 @@ fn is_due(server: &Server, elapsed: Duration) -> bool {
     least.is_some_and(|least| server.unsaved_changes(&store.lock_none(0, 0)) >= least)
         && !is_moving(server)
         && has_keys(server)
-}
-
-/// Returns whether the rules in force come from no flag, file or CONFIG SET.
-fn are_default(server: &Server, rules: &str) -> bool {
-    FILE.get().is_some_and(|it| it.at_start.has_default_save && it.at_start.value("save") == rules)
-        && !server.metadata.current().settings.contains_key("save")
 }
 
 /// Returns whether the keys in the store are worth a file.

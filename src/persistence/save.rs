@@ -3,7 +3,7 @@
 use super::directory::{self, LATEST};
 use super::format::{Summary, Writer};
 use super::note::{self, Note};
-use super::{kept, manual, watermark};
+use super::{kept, named, watermark};
 use crate::cluster::failover::tenures::Source;
 use crate::config::Setting;
 use crate::journal;
@@ -48,7 +48,7 @@ pub(super) fn save(
         draft.commit()?;
         if server.process.is_server() {
             watermark::set(&path, written.0.unix_ms);
-            manual::publish(&path, &written.0);
+            named::publish(&path, &written.0);
         }
         *server.saves.newest.lock() = Note::read(&written.0.note).map(|note| note.provenance);
         anyhow::Ok(written)

@@ -10,7 +10,7 @@
 use super::directory::{self, FINAL, LATEST, LOG};
 use super::inspect::{Inspected, inspect, verify};
 use super::note::Note;
-use super::{kept, manual, put_back, watermark};
+use super::{kept, named, put_back, watermark};
 use crate::cluster::{ClusterTable, NodeId};
 use crate::config::file::named_snapshot;
 use crate::slot::SlotSet;
@@ -79,7 +79,7 @@ pub(crate) fn triage(root: &Path, nodes: &[PathBuf], lone: Option<&Lone>) -> Res
         files.extend(read_node(node, lone.is_some())?);
     }
     let Some(lone) = lone else {
-        if let Some(file) = manual::withdraw() {
+        if let Some(file) = named::withdraw() {
             tracing::warn!(file = %file.display(), "a member of a cluster does not load this file: `larder restore` does");
         }
         return Ok(());

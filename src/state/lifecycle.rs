@@ -5,6 +5,7 @@ use super::process::Process;
 use super::{Role, Server};
 use crate::cluster::{ClusterHandle, MemberState, NodeId, stop};
 use crate::config::Setting;
+use crate::config::file::FILE;
 use crate::durable::deferred;
 use crate::resp::Error;
 use std::sync::Arc;
@@ -77,6 +78,17 @@ impl Process<Server> {
 }
 
 impl Server {
+    /// Returns the `save` rules that apply. Beside a log, these are only rules from a flag, a file or CONFIG SET: the log
+    /// has all that a snapshot would have, which would only take room and disk time.
+    pub(crate) fn save_rules(&self) -> String {
+        let rules = self.config.text_of(Setting::Save).to_string();
+        let at_start = FILE.get().map(|file| &file.at_start);
+        let are_default = at_start
+            .is_some_and(|it| it.has_default_save && it.value("save") == rules)
+            && !self.metadata.current().settings.contains_key("save");
+        if are_default && self.config.is_yes(Setting::Appendonly) { String::new() } else { rules }
+    }
+
     /// Returns the phase of this member's process. Only `larder server` loads and drains as a whole.
     pub(crate) fn phase(&self) -> Phase {
         let process = &self.process;

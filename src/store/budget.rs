@@ -45,6 +45,8 @@ pub struct Budget {
     keeps_all: AtomicBool,
     /// The limit at [`Budget::begin_grace`]; 0 outside a grace period.
     grace_limit: AtomicU64,
+    /// A key was evicted since the last [`Budget::take_has_evicted`].
+    has_evicted: AtomicBool,
     /// How far keys expire in the background.
     pub(crate) horizon: Horizon,
 }
@@ -70,6 +72,7 @@ impl Budget {
             paused_until: AtomicU64::new(0),
             keeps_all: AtomicBool::new(false),
             grace_limit: AtomicU64::new(0),
+            has_evicted: AtomicBool::new(false),
             horizon: Horizon::new(),
         };
         budget.configure(limit, policy);
@@ -184,6 +187,16 @@ impl Budget {
         if self.grace_limit.load(Relaxed) != 0 {
             self.grace_limit.store(0, Relaxed);
         }
+    }
+
+    pub(super) fn note_eviction(&self) {
+        if !self.has_evicted.load(Relaxed) {
+            self.has_evicted.store(true, Relaxed);
+        }
+    }
+
+    pub(crate) fn take_has_evicted(&self) -> bool {
+        self.has_evicted.swap(false, Relaxed)
     }
 
     pub(super) fn has_grace(&self) -> bool {

@@ -357,6 +357,7 @@ impl Shard {
         };
         eviction.evicted(entries, handle, hash);
         self.stats.evicted += 1;
+        budget.note_eviction();
         self.ages.record(super::stamp::idle_s(self.entries.stamp(handle), now));
         if self.is_sample_due() {
             let name = self.entries.key(handle);

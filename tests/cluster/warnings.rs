@@ -172,6 +172,7 @@ fn each_kind_raises_its_alert() {
         ("slots_wait", "LarderSlotsWait"),
         ("disk_nearly_full", "LarderDiskNearlyFull"),
         ("disk_failing", "LarderDiskFailing"),
+        ("outdated_dump", "LarderOutdatedDump"),
         ("same_zone", "LarderStandbyInSameZone"),
     ];
     let file = tempfile::NamedTempFile::new().unwrap();

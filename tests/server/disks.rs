@@ -87,12 +87,13 @@ fn rules_apply_beside_a_log_only_if_they_were_given() {
         let server = site.alone("--dir data --appendonly yes");
         let mut conn = server.conn();
         let has_saved = || !server.conn().cmd("INFO persistence").text().contains("rdb_saves:0");
-        // With rules, a node that has got slots saves at its first change.
-        store(&mut conn, 10);
+        // With rules, FLUSHALL causes a snapshot.
+        assert_eq!(conn.cmd("FLUSHALL"), ok());
         std::thread::sleep(Duration::from_millis(600));
         assert!(!has_saved());
         assert_eq!(setting(&mut conn, "recovery"), "latest");
         assert_eq!(conn.cmd(&format!("CONFIG SET {change}")), ok());
+        assert_eq!(conn.cmd("FLUSHALL"), ok());
         wait_for("a snapshot", LIMIT, has_saved);
     }
 }

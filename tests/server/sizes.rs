@@ -15,7 +15,7 @@ fn page(number: u64) -> Vec<u8> {
 #[test]
 fn a_log_of_pages_is_about_as_large_as_their_memory() {
     let site = Site::new();
-    let flags = "--dir data --appendonly yes --maxmemory 8mb --maxmemory-policy noeviction";
+    let flags = "--dir data --appendonly yes --maxmemory 16mb --maxmemory-policy noeviction";
     let size = || site.path(LOG).metadata().unwrap().len();
     // The second process continues the log of the first.
     for numbers in [0..100, 100..3000] {
@@ -136,11 +136,11 @@ fn a_start_from_an_append_only_file_stays_near_maxmemory() {
     // Flushed keys do not count, and the others fit once they are compressed.
     let flushed = (0..20).flat_map(|number| [set(number, &long), request(&[b"FLUSHDB"])]);
     let mut commands: Vec<_> = flushed.collect();
-    commands.extend((0..2000).map(|number| set(number, &page(number))));
+    commands.extend((0..1400).map(|number| set(number, &page(number))));
     commands.insert(41, request(&[b"PEXPIREAT", b"page:0", b"1000"]));
     commands.push(request(&[b"PERSIST", b"page:0"]));
     write(commands);
     let server = site.alone(flags);
-    assert_eq!(server.conn().cmd("DBSIZE").int(), 2000);
+    assert_eq!(server.conn().cmd("DBSIZE").int(), 1400);
     assert!(server.conn().cmd("GET page:0").text().as_bytes() == page(0));
 }

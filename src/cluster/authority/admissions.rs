@@ -1,8 +1,8 @@
 //! Determines which process of a member the table names: a restarted one is admitted empty, or with its snapshot.
 
 use super::super::table::{ClusterTable, NodeId};
-use super::copies::Rank;
 use super::patience::Fate;
+use super::patience::Rank;
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::tenures::Tenure;
 

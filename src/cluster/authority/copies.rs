@@ -6,19 +6,10 @@
 
 use super::super::rules::SILENT_MS;
 use super::super::table::{ClusterTable, NodeId};
-use super::patience::Fate;
+use super::patience::{Fate, Rank};
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::tenures::{Provenance, Source};
 use crate::cluster::table::annex::Gap;
-
-/// How a file compares with the copy of the other node of its pair.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Rank {
-    Best,
-    /// The other node is away, and is awaited for so many more milliseconds.
-    Undecided(u64),
-    Second,
-}
 
 impl<T: TableAuthority> Authority<T> {
     /// Returns the other node of a pair that is in sync.

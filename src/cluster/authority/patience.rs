@@ -2,7 +2,6 @@
 
 use super::super::rules::{LEASE_MS, PROBE_AFTER_MS, SILENT_MS};
 use super::super::table::{Member, NodeId};
-use super::copies::Rank;
 use super::peer::Absence;
 use super::{Action, Authority, Peer, TableAuthority};
 use crate::cluster::failover::pairs::Stream;
@@ -10,6 +9,15 @@ use crate::config::Recovery;
 
 /// A longer wait has no limit.
 const FOREVER_MS: u64 = u64::MAX / 2;
+
+/// How a file compares with the copy of the other node of its pair.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Rank {
+    Best,
+    /// The other node is away, and is awaited for so many more milliseconds.
+    Undecided(u64),
+    Second,
+}
 
 /// The limits, and a clock that runs only while a node is heard that could take slots.
 pub(super) struct Patience {

@@ -2,9 +2,9 @@
 
 use super::super::rules::{HEARTBEAT_MS, LAST_NODE_MS, STEP_MS};
 use super::super::table::{ClusterTable, Member, NodeId};
-use super::copies::Rank;
 use super::pairing::new_stream;
 use super::patience::Fate;
+use super::patience::Rank;
 use super::plan::free;
 use super::{Authority, Peer, Release, TableAuthority};
 use crate::cluster::failover::pairs::Stream;

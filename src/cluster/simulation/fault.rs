@@ -275,14 +275,11 @@ impl World {
                     self.freeze(process, us);
                     self.start(host);
                     self.close_connections(host);
+                    self.usurped = Some(process);
                     self.after(us - 1000, Event::Fault(Fault::Reinstate { process }));
                 }
             }
-            Fault::Reinstate { process } => {
-                let host = self.processes[process].host;
-                self.kill(host);
-                self.current[host] = self.current[host].or(Some(process));
-            }
+            Fault::Reinstate { process } => self.reinstate(process),
             Fault::Ambush { steps, us } => self.ambush = Some((steps, us)),
             Fault::End { process } => {
                 let is_replaced = self.current[self.processes[process].host] != Some(process);
@@ -318,6 +315,23 @@ impl World {
         } else {
             self.after(0, Event::Fault(Fault::Kill { host }));
             self.after(us, Event::Fault(Fault::Start { host }));
+        }
+    }
+
+    fn reinstate(&mut self, process: usize) {
+        let host = self.processes[process].host;
+        self.usurped = None;
+        if self.current[host] != Some(process) {
+            self.kill(host);
+            self.current[host] = self.current[host].or(Some(process));
+        }
+    }
+
+    /// Brings a usurped process back at the worst moment: when keys are about to be handed to its host.
+    pub(super) fn reinstate_early(&mut self, host: usize) {
+        if let Some(process) = self.usurped.filter(|&it| self.processes[it].host == host) {
+            self.processes[process].frozen_until = self.now;
+            self.reinstate(process);
         }
     }
 

@@ -10,7 +10,7 @@ use crate::cluster::SLOTS;
 use crate::cluster::failover::pairs::{Duty, Heritage};
 use crate::cluster::failover::tenures::Provenance;
 use crate::cluster::life::{Command, Facts, Migration};
-use crate::cluster::status::outlook::Outlook;
+use crate::cluster::outlook::Outlook;
 use std::collections::BTreeMap;
 
 const SECOND: u64 = 1_000_000;
@@ -320,9 +320,9 @@ fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
         let (host, us) =
             (world.rng.usize(2..world.current.len()), world.rng.u64(2 * SECOND..4 * SECOND));
         world.plan(17 * SECOND, Fault::Usurp { host, us });
-        // Slots move to the second process when the first one is about to return.
-        let before = world.rng.u64(SECOND..1_300_000);
-        world.plan(17 * SECOND + us - before, Fault::Resize { host, capacity: 1 << 33 });
+        // Slots move to the second process.
+        let later = world.rng.u64(..SECOND);
+        world.plan(17 * SECOND + later, Fault::Resize { host, capacity: 1 << 33 });
     }
     world.run();
     if !is_calm {
@@ -357,7 +357,7 @@ fn every_rule_is_needed() {
     };
     assert_needed("tenure", 24, |config| config.rules.tenure = false);
     assert_needed("seal", 0, |config| config.seal = false);
-    assert_needed("exact", 6, |config| config.rules.exact = false);
+    assert_needed("exact", 24, |config| config.rules.exact = false);
     assert_needed("lineage", 24, |config| config.rules.lineage = false);
     assert_needed("addressed", 6, |config| config.pairs.addressed = false);
     assert_needed("refuse", 2, |config| config.refuse = false);

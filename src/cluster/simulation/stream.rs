@@ -302,6 +302,7 @@ impl World {
                 table.slots.get(run.0.start).next.and_then(|it| Some(table.members.get(&it)?.id));
             let admission = next.map_or(0, |id| table.admission_of(id));
             let admission = if self.config.pairs.addressed { admission } else { 0 };
+            next.into_iter().for_each(|id| self.reinstate_early(self.host(id)));
             if let Some(to) = next.and_then(|id| self.current[self.host(id)]) {
                 let taken = vec![run];
                 let copies = self.copies_of(process, &taken);

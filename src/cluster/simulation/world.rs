@@ -177,6 +177,8 @@ pub(super) struct World {
     pub(super) excuses: Vec<(usize, u64)>,
     /// See [`Fault::Ambush`].
     pub(super) ambush: Option<(u8, u64)>,
+    /// The frozen process of [`Fault::Usurp`].
+    pub(super) usurped: Option<usize>,
     /// The process that has no faults from now on.
     pub(super) trusted: Option<usize>,
     /// The slot of each key.
@@ -221,6 +223,7 @@ impl World {
             needless: Vec::new(),
             excuses: Vec::new(),
             ambush: None,
+            usurped: None,
             trusted: None,
             slots,
             ops: Vec::new(),

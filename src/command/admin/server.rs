@@ -37,7 +37,7 @@ pub(crate) fn flushall(
     let _flushing = Flushing::note(cx, crate::store::DbSet::MAX)?;
     cx.keyspace.try_flush(None);
     // As in Redis, so that a crash does not bring the keys back.
-    if !cx.server.config.text_of(Setting::Save).is_empty() {
+    if !cx.server.save_rules().is_empty() {
         cx.server.saves.request(None);
     }
     reply.ok();

@@ -2,7 +2,7 @@
 
 use super::Driver;
 use crate::cluster::life::{Cause, Command, Exit, Facts, Migration, Parked};
-use crate::cluster::status::outlook::Outlook;
+use crate::cluster::outlook::Outlook;
 use crate::cluster::{ClusterTable, Fence, NodeId, SlotSet, now_ms};
 use crate::config::Setting;
 use crate::membership::network::connections::Connections;
@@ -53,6 +53,17 @@ impl Driver {
             progress::note("handing the slots to the standby");
         } else if self.life.is_handing_over() {
             progress::note("handing the keys to other nodes");
+        }
+    }
+
+    /// A server that returns after a handover gets other slots than it had, whose keys may take more room. Those slots
+    /// must stay where they are, or the stop would cost keys after all.
+    pub(super) fn guard_rebalancing(&mut self, now: u64) {
+        if self.life.is_serving() {
+            let forbids = self.copier.are_moves_optional(now, || self.lease.retained())
+                && self.lease.cluster_table().gives_back()
+                && self.server.process.has_log_or_standby();
+            self.cluster.forbids_eviction.store(forbids, Relaxed);
         }
     }
 

@@ -36,6 +36,8 @@ const HAND_OVER_MS: u64 = 10_000;
 const FORCE_MS: u64 = 2 * DEBOUNCE_MAX_MS;
 /// Maximum number of copied batches for a node that wait for their handover. Each has a connection and follows changes.
 const WAITING_MAX: usize = 4;
+/// A node counts as full for this long after an eviction.
+const FULL_MS: u64 = 60_000;
 
 /// The slots that will move to one node.
 #[derive(Default)]
@@ -131,6 +133,8 @@ pub(crate) struct Copier {
     progress_ms: u64,
     /// When a node that stays tries refused slots again.
     refused_until_ms: Option<u64>,
+    /// Until when this node counts as full.
+    full_until_ms: u64,
     /// See [`Survey::largest`].
     largest: Arc<OnceCell<SlotSet>>,
     /// The node must stop soon: slots that are not copied yet move without their keys.
@@ -162,6 +166,7 @@ impl Copier {
             drain: None,
             progress_ms: 0,
             refused_until_ms: None,
+            full_until_ms: 0,
             largest: Arc::default(),
             is_urgent: false,
             must_fit: Arc::default(),
@@ -581,6 +586,26 @@ impl Copier {
                 .iter_mut()
                 .for_each(|running| running.slots = running.slots.without(withheld));
         }
+    }
+
+    /// Returns whether the moves only even out the shares of a node that has room for its keys. They are then not worth an
+    /// eviction at the next owner. `own` returns the slots of this node.
+    pub(crate) fn are_moves_optional(
+        &mut self,
+        now_ms: u64,
+        own: impl FnOnce() -> SlotSet,
+    ) -> bool {
+        if self.store.budget.take_has_evicted() {
+            self.full_until_ms = now_ms + FULL_MS;
+        }
+        self.has_moves()
+            && now_ms >= self.full_until_ms
+            && !self.is_forced()
+            && !self
+                .destinations
+                .values()
+                .fold(own(), |rest, to| rest.without(&to.slots))
+                .is_empty()
     }
 
     /// Returns whether any slot has a next owner.

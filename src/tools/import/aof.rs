@@ -156,7 +156,8 @@ impl State {
         let excess = || (store.budget.used() as u64).saturating_sub(limit);
         if limit > 0 && excess() > limit / 8 {
             store.compression.configure(node.compression.is_on());
-            store.compress_to(limit, true, DAWN, note_compressing);
+            // With another time than its thread's, each would retrain the dictionaries of the other for ever.
+            store.compress_to(limit, true, crate::stats::now_us() / 1000, note_compressing);
             ensure!(excess() <= limit / 16, "maxmemory {} is full: raise that", format_size(limit));
         }
         Ok(())

@@ -4,9 +4,9 @@
 //! the leader may be of any release. The answers may be a second old. No rule of safety depends on them: a node that
 //! hands its keys over in vain still saves them, and one that saves without need has its standby take over.
 
-use super::machines::Register;
-use super::warnings::Profile;
-use super::{MemberState, MemberStatus, Status};
+use super::status::machines::Register;
+use super::status::warnings::Profile;
+use super::status::{MemberState, MemberStatus, Status};
 use crate::cluster::authority::matching::{Market, Site};
 use crate::cluster::failover::pairs::Stream;
 use crate::cluster::protocol::message::Role;
@@ -28,18 +28,18 @@ pub(crate) struct Outlook {
 }
 
 /// The cluster, as one server knows it.
-pub(in crate::cluster) struct Surroundings<'a> {
-    pub(in crate::cluster) table: &'a ClusterTable,
-    pub(in crate::cluster) status: &'a Status,
-    pub(in crate::cluster) profiles: &'a BTreeMap<NodeId, Profile>,
-    pub(in crate::cluster) register: &'a Register,
+pub(super) struct Surroundings<'a> {
+    pub(super) table: &'a ClusterTable,
+    pub(super) status: &'a Status,
+    pub(super) profiles: &'a BTreeMap<NodeId, Profile>,
+    pub(super) register: &'a Register,
     /// The members of that server.
-    pub(in crate::cluster) coordinator: NodeId,
-    pub(in crate::cluster) nodes: &'a [NodeId],
+    pub(super) coordinator: NodeId,
+    pub(super) nodes: &'a [NodeId],
 }
 
 impl Surroundings<'_> {
-    pub(in crate::cluster) fn outlook(&self) -> Outlook {
+    pub(super) fn outlook(&self) -> Outlook {
         let (mut needed, mut free) = (0_u64, 0_u64);
         for owner in self.table.members.values() {
             match self.profiles.get(&owner.id) {
@@ -58,7 +58,7 @@ impl Surroundings<'_> {
     }
 
     /// Returns why the stop of another server would not be as safe as before the restart of this one, if so.
-    pub(in crate::cluster) fn why_unprotected(&self) -> Option<String> {
+    pub(super) fn why_unprotected(&self) -> Option<String> {
         for id in self.nodes {
             if let Some(why) = self.member(*id).and_then(|it| it.closed_port.as_ref()) {
                 return Some(format!(
