@@ -41,7 +41,12 @@ pub(crate) fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     if fs::hard_link(from, &temporary).is_ok() {
         return Draft { file: File::open(&temporary)?, temporary, target: to.to_owned() }.commit();
     }
-    let mut draft = Draft::create(temporary, to.to_owned())?;
+    copy(from, to)
+}
+
+/// Replaces a file by a copy of another, atomically and durably.
+pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let mut draft = Draft::create(to.with_added_extension("tmp"), to.to_owned())?;
     io::copy(&mut File::open(from)?, &mut draft.file)?;
     draft.commit()
 }

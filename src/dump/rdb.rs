@@ -89,7 +89,8 @@ impl fmt::Display for Error {
         match &self.fault {
             Fault::Io(error) => write!(f, "{error} ({place})"),
             Fault::NotRdb => f.write_str(
-                "it is not an RDB file, which begins with REDIS or VALKEY; if it is compressed, unpack it first",
+                "it is not an RDB file, which begins with REDIS or VALKEY; if it is compressed, unpack it first; a snapshot \
+                 of Larder belongs in dump.rdb.snapshot",
             ),
             Fault::Version(magic) => write!(
                 f,

@@ -32,7 +32,7 @@ const METADATA: &str = "metadata.json";
 const GROUP: &str = "group";
 /// Advice for a damaged slot table.
 const TABLE_HELP: &str = "restore the file from a copy that is not older; if there is none, stop all nodes and \
-                          coordinators, remove it, and start this coordinator first";
+                          coordinators, remove it, and start this coordinator first. A lone server keeps its keys";
 
 /// The number of an incarnation, as stored.
 #[derive(Serialize, Deserialize)]
@@ -185,7 +185,8 @@ impl DataDir {
 
     /// Returns the metadata: the original if this coordinator decides alone, otherwise a copy.
     pub(crate) fn metadata(&self) -> Result<Metadata> {
-        let help = "replace it by the same file of another member";
+        let help = "replace it by the same file of another member. At a lone server, remove it: the keys stay, but \
+                    users and settings return to those of its flags and files";
         Ok(self.read(METADATA, help)?.unwrap_or_default())
     }
 

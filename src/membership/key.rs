@@ -45,7 +45,7 @@ impl ClusterKey {
             read_text(path).with_context(|| format!("cannot read the cluster key file {path}"))?;
         Self::parse(&text).map_err(|cause| {
             anyhow!(
-                "{path} is not a cluster key: {cause}. Copy the file of another member; for a new cluster, `larder \
+                "{path} is not a cluster key: {cause}. Copy the file of another member, or remove it if a lone server has made it; for a new cluster, `larder \
                  cluster keygen FILE` makes one in a new file"
             )
         })

@@ -1,12 +1,13 @@
 //! The *named snapshot* of a lone server: the file that `CONFIG GET dir` and `dbfilename` name, which backup jobs made
-//! for Redis copy and put back. It is a hard link to the last snapshot of the server's node.
+//! for Redis copy and put back. It is a copy of the last snapshot of the server's node. With a hard link, a `cp` over
+//! this file would destroy that snapshot too.
 
 use super::format::Summary;
 use super::inspect::inspect;
 use super::note::Note;
 use super::{directory, watermark};
 use crate::config::file::named_snapshot;
-use crate::durable::link_or_copy;
+use crate::durable::copy;
 use crate::slot::SlotSet;
 use std::path::Path;
 
@@ -19,7 +20,7 @@ pub(super) fn publish(snapshot: &Path, summary: &Summary) {
         return;
     }
     watermark::clear(path);
-    match link_or_copy(snapshot, path) {
+    match copy(snapshot, path) {
         Ok(()) => watermark::set(path, summary.unix_ms),
         Err(error) => {
             tracing::error!(file = %path.display(), %error, "cannot update this file: back up {} instead", snapshot.display());

@@ -32,7 +32,7 @@ pub(crate) fn pending_for(node: &Server) -> Option<PathBuf> {
 pub(super) fn begin(root: &Path, nodes: &[PathBuf], file: &Path) -> Result<()> {
     tracing::warn!(
         file = %file.display(),
-        "this file was put back, shortened, or saved under another slot table: the server starts with its keys"
+        "this file was put back or shortened, or outlasts a missing one: the node starts empty, and then loads it"
     );
     for node in nodes {
         for name in [LATEST, LOG, FINAL].into_iter().filter(|name| node.join(name) != file) {

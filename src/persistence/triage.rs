@@ -74,6 +74,8 @@ pub(crate) fn triage(root: &Path, nodes: &[PathBuf], lone: Option<&Lone>) -> Res
         );
         return put_back::begin_again(nodes);
     }
+    let mut paths = nodes.iter().flat_map(|node| [FINAL, LOG, LATEST].map(|name| node.join(name)));
+    let lacks_file = paths.any(|path| !path.exists() && watermark::get(&path).is_some());
     let mut files = Vec::new();
     for node in nodes {
         files.extend(read_node(node, lone.is_some())?);
@@ -86,7 +88,10 @@ pub(crate) fn triage(root: &Path, nodes: &[PathBuf], lone: Option<&Lone>) -> Res
     };
     let named = named_snapshot().filter(|path| path.exists());
     let named = named.map(Candidate::read).transpose().map_err(refusal)?;
-    let Some(chosen) = choose(&files, named.as_ref(), lone) else {
+    let substitute = named
+        .as_ref()
+        .filter(|it| lacks_file && files.iter().all(|own| own.unix_ms() < it.unix_ms()));
+    let Some(chosen) = choose(&files, named.as_ref(), lone).or(substitute) else {
         return check_final(&files);
     };
     let slots = chosen.note.as_ref().map(Note::slots).unwrap_or_default();

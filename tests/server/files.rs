@@ -78,7 +78,7 @@ fn a_lone_server_uses_each_file_or_names_it() {
     const STOPS: i64 = -1;
     // The keys after each fault. The first run saves 100 and stops with 200; the second has 300 and 400.
     let with_snapshots = [
-        ("node-1/final.snapshot", [300, STOPS, STOPS, 200]),
+        ("node-1/final.snapshot", [400, STOPS, STOPS, 200]),
         ("node-1/latest.snapshot", [400, 400, 400, 100]),
         ("dump.rdb.snapshot", [400, STOPS, 400, 200]),
         ("cluster.key", [400, STOPS, STOPS, 400]),
@@ -277,4 +277,16 @@ fn the_slots_of_a_cluster_wait_if_their_only_copy_is_damaged() {
     fs::remove_file(site.path("3/node-1/damaged.log")).unwrap();
     fs::write(log, whole).unwrap();
     assert_stored(&mut start(3).ready().conn(), 500);
+}
+
+#[test]
+fn a_bad_copy_over_the_named_snapshot_harms_no_other_file() {
+    let site = Site::new();
+    let server = site.alone("--dir data");
+    store(&mut server.conn(), 100);
+    stop(server);
+    fs::write(site.path("data/dump.rdb.snapshot"), "damaged").unwrap();
+    assert!(try_start(&site, "--dir data").is_err());
+    fs::remove_file(site.path("data/dump.rdb.snapshot")).unwrap();
+    assert_stored(&mut site.alone("--dir data").conn(), 100);
 }

@@ -42,6 +42,7 @@ fn restored(site: &Site, line: &str, code: i32, texts: &[&str]) -> Server {
 fn a_flush_is_undone_while_the_server_runs_or_after_it_has_stopped() {
     for role in ["server", "node"] {
         let site = Site::new();
+        fs::create_dir(site.path("data")).unwrap();
         let line = format!("{role} --bind @1 --port {PORT} --dir data {ALWAYS}");
         let start = || site.launch(&line, site.addr(1)).ready();
         let server = start();

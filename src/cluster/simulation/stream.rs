@@ -247,12 +247,20 @@ impl World {
             (
                 Data::Import { taken, copies, admission, forbids_eviction },
                 Duty::Serve | Duty::Send { .. },
-            ) if node.lease.cluster_table().epoch >= admission => {
+            ) => {
+                let is_replaced = node.lease.cluster_table().epoch < admission;
                 let closed = node.lease.closed_to_imports();
+                if is_replaced && self.config.pairs.addressed {
+                    return;
+                }
                 if taken.iter().all(|(run, _)| {
                     closed.iter().all(|it| it.end <= run.start || run.end <= it.start)
                 }) && self.make_room(process, &taken, forbids_eviction)
                 {
+                    if is_replaced {
+                        // No table lets this process serve the keys, which their owner is about to remove.
+                        self.needless.push((now, self.processes[from].host));
+                    }
                     let incarnation = self.processes[process].incarnation;
                     self.trace(|| format!("{incarnation} imports {taken:?}"));
                     self.take_copies(
@@ -301,7 +309,7 @@ impl World {
             let next =
                 table.slots.get(run.0.start).next.and_then(|it| Some(table.members.get(&it)?.id));
             let admission = next.map_or(0, |id| table.admission_of(id));
-            let admission = if self.config.pairs.addressed { admission } else { 0 };
+
             next.into_iter().for_each(|id| self.reinstate_early(self.host(id)));
             if let Some(to) = next.and_then(|id| self.current[self.host(id)]) {
                 let taken = vec![run];
