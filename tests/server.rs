@@ -196,7 +196,7 @@ fn setting(conn: &mut Conn, name: &str) -> String {
 }
 
 /// Returns other bytes each time, so that no dictionary compresses them.
-fn random_bytes(len: usize) -> Vec<u8> {
+pub fn random_bytes(len: usize) -> Vec<u8> {
     let mut bytes = vec![0; len];
     fastrand::fill(&mut bytes);
     bytes

@@ -7,6 +7,7 @@ use super::kept;
 use crate::command::Replay;
 use crate::command::scripting::library;
 use crate::config::format_size;
+use crate::journal::Records;
 use crate::script::Notice;
 use crate::state::Server;
 use crate::store::SHARDS;
@@ -116,6 +117,15 @@ pub(crate) fn load(
     Ok(inspected)
 }
 
+/// Takes the first records of a frame. A whole frame would exceed the limit by too much before values are compressed.
+fn split_step<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
+    const STEP_BYTES: usize = 64 << 10;
+    let (all, mut records) = (*rest, Records(rest));
+    while all.len() - records.0.len() < STEP_BYTES && records.next().is_some() {}
+    *rest = records.0;
+    &all[..all.len() - rest.len()]
+}
+
 fn replay(
     server: &Server,
     mut reader: Reader<BufReader<File>>,
@@ -124,11 +134,16 @@ fn replay(
 ) -> Result<()> {
     let (mut replay, mut libraries) = (Replay::new(server), BTreeMap::new());
     loop {
-        let offset = reader.offset;
+        let (offset, end) = (reader.offset, reader.end);
         match reader.next()? {
-            Some(Frame::Records(block)) => {
-                let refused = replay.apply(server, block).map_err(|_| anyhow!(damaged(offset)))?;
-                ensure!(refused == 0, "{no_room}");
+            Some(Frame::Records(mut rest)) => {
+                while !rest.is_empty() {
+                    let block = split_step(&mut rest);
+                    let refused =
+                        replay.apply(server, block).map_err(|_| anyhow!(damaged(offset)))?;
+                    ensure!(refused == 0, "{no_room}");
+                    progress(offset, end);
+                }
             }
             Some(Frame::Library(notice)) => _ = libraries.insert(notice.name.clone(), notice),
             Some(Frame::Other) => {}

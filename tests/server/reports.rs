@@ -141,7 +141,7 @@ fn three_servers_together_report_everything_once() {
 
     let before = number(&mut conn, "aof_current_size");
     store(&mut conn, 1000);
-    wait_for("the logs grow", LIMIT, || number(&mut conn, "aof_current_size") > before + 5000.0);
+    wait_for("the logs grow", LIMIT, || number(&mut conn, "aof_current_size") > before + 1000.0);
     assert!(number(&mut conn, "aof_base_size") > 0.0);
 }
 

@@ -3,7 +3,6 @@
 use super::transfers::{Transfers, audit, await_progress};
 use super::*;
 use crate::cluster::harness::Cluster;
-use crate::util::noise;
 use std::io::{Read, Write};
 use std::process::Stdio;
 
@@ -25,7 +24,11 @@ fn run(conn: &mut Conn, lines: &[&str]) {
 fn fill_with_ballast(conn: &mut Conn) {
     for number in 0..600 {
         assert_eq!(
-            conn.args(&[b"SET", format!("ballast:{number}").as_bytes(), &noise(100_000)]),
+            conn.args(&[
+                b"SET",
+                format!("ballast:{number}").as_bytes(),
+                &crate::server::random_bytes(100_000)
+            ]),
             ok()
         );
     }
