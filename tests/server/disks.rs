@@ -38,6 +38,12 @@ fn a_full_disk_allows_a_stop_and_turning_the_log_off() {
         let servers = start();
         store(&mut servers[0].conn(), 500);
         write_until_refused(&servers[0]);
+        if count == 1 {
+            wait_for("the next check of the slot table", LIMIT, || {
+                fill(&disk);
+                servers[0].stderr().contains("the slot table cannot be written")
+            });
+        }
         servers.iter().for_each(|server| server.signal("TERM"));
         for mut server in servers {
             assert!(server.wait_exit(LIMIT).success(), "{}", server.stderr());

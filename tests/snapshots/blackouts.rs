@@ -103,6 +103,10 @@ fn history(
             cluster.coordinators.iter_mut().chain(&mut cluster.nodes).collect();
         random.shuffle(&mut members);
         members.into_iter().for_each(Member::restart);
+        // Otherwise, a standby could inherit the lowered share in the next round.
+        wait_for("the table has the usual maxmemory", Duration::from_secs(60), || {
+            !cluster.authority().overview()["nodes"].to_string().contains(&(50 << 20).to_string())
+        });
         cluster.wait_settled(MACHINES);
         let wrong = match audit(&mut cluster.conn()) {
             // A transaction across nodes is synced under any policy, but a few are on one node.

@@ -330,7 +330,13 @@ impl<T: TableAuthority> Authority<T> {
             let text = describe(slots, &awaited, heir, is_running);
             Some((member.id, text.filter(|_| !is_early && !is_over)?))
         };
-        table.shares().into_iter().filter_map(wait).collect()
+        // A member without slots keeps nobody waiting, unless it may have the keys of slots between two owners.
+        table
+            .shares()
+            .into_iter()
+            .filter(|&(_, slots)| slots > 0 || !table.givers().is_empty())
+            .filter_map(wait)
+            .collect()
     }
 
     /// Describes the slots whose owner runs again, but is not admitted yet.

@@ -65,6 +65,10 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Calls off a stop that has not parked the slots yet, because no table can be decided.
     pub(crate) fn cannot_park(&mut self, problem: String) {
+        // With tenures, a stop needs no further table.
+        if self.decider.cluster_table().has_tenures() && self.proposal.is_none() {
+            return;
+        }
         if let Some(stop) = self.stop.as_mut().filter(|it| it.progress.phase == Phase::Preparing) {
             stop.fail(problem);
         }
