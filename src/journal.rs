@@ -6,6 +6,7 @@
 //! store. So a large collection travels once, however often it changes. Nobody waits for it either: the reader takes a
 //! clone, which shares the pages of the original, and encodes that in parts.
 
+mod buffer;
 pub(crate) mod frame;
 mod queue;
 mod reader;

@@ -73,7 +73,7 @@ pub use events::{Classes, Events, Listener};
 pub(crate) use feed::Feed;
 pub(crate) use fills::{FillLease, FillStats, Fills};
 pub(crate) use horizon::Hold;
-pub(crate) use journal::{Change, Recorder};
+pub(crate) use journal::{Change, ChangedKey, Recorder};
 pub use key_sample::KeySample;
 pub(crate) use keyspace::{Glimpse, KeyVisitor, Patch, Stored, UndoLog};
 pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};

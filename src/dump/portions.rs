@@ -27,6 +27,7 @@ use super::scalars::{number, string};
 use super::{Decoded, Unreadable};
 use crate::collections::Collection;
 use crate::store::Value;
+use bytes::Bytes;
 
 const STRING: u8 = 0;
 const LIST: u8 = 1;
@@ -82,6 +83,23 @@ impl Room {
 impl Portions {
     pub(crate) fn new(value: Decoded) -> Self {
         Portions { value, cursor: Cursor::default() }
+    }
+
+    /// Returns whether the value is a string that is cheaper to share than to copy.
+    pub(crate) fn is_long_string(&self) -> bool {
+        matches!(&self.value, Decoded::Str(bytes) if bytes.len() >= PORTION_BYTES / 2)
+    }
+
+    /// As [`Portions::next`], but the bytes of a string go to `tail`, without a copy.
+    pub(crate) fn next_sharing(&mut self, out: &mut Vec<u8>, tail: &mut Bytes) -> bool {
+        let Decoded::Str(bytes) = &self.value else { return self.next(out) };
+        let Cursor { portion, at, .. } = &mut self.cursor;
+        let has_more = bytes.len() - *at as usize > PORTION_BYTES;
+        out.push(if has_more { STRING | MORE } else { STRING });
+        number(out, *portion);
+        *portion += 1;
+        *tail = bytes.slice_ref(strings::begin(out, bytes, at, PORTION_BYTES));
+        has_more
     }
 
     /// Appends the next portion. Returns whether more follow.

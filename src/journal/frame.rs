@@ -37,6 +37,12 @@ pub(crate) fn append<T>(out: &mut Vec<u8>, kind: u8, write: impl FnOnce(&mut Vec
     result
 }
 
+/// Adds bytes that are sent separately to the length of a frame, or of a portion, whose head is alike.
+pub(crate) fn lengthen(frame: &mut [u8], bytes: usize) {
+    let len = (frame.len() - HEAD_BYTES + bytes) as u64;
+    frame[1..HEAD_BYTES].copy_from_slice(&len.to_le_bytes());
+}
+
 /// Returns the kind and the length of a frame.
 pub(crate) fn parse_head([kind, len @ ..]: [u8; HEAD_BYTES]) -> Result<(u8, u64), Damaged> {
     let is_known = [RECORDS, NOTE, PARTIAL, COMPLETE].contains(&kind);

@@ -1,211 +1,209 @@
 //! The records that wait for a reader. Writers append them, and are slowed down if too many wait.
+//!
+//! Each shard has its own buffer, so that writers of different shards share no lock. The reader merges the buffers. The
+//! records of one key keep their order, and no record passes a flush or a swap.
 
-use super::record::{self, Edit, Key, Metadata, Record};
+use super::buffer::{Buffer, Item, Ordered, Sequence, Sizes};
+use super::record::{Key, Record};
 use super::rounds::Rounds;
-use crate::dump::{Frozen, append_part};
-use crate::store::DbSet;
-use crate::store::{Change, Outline, Recorder, Value};
+use crate::store::{Change, ChangedKey, DbSet, Recorder, SHARDS};
 use parking_lot::Mutex;
-use std::collections::{HashMap, VecDeque};
+use smallvec::SmallVec;
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
-/// The size of a block, in bytes.
+/// The size of the blocks that a reader gets, in bytes.
 pub(super) const BLOCK_BYTES: usize = 64 << 10;
-/// A value that takes more memory is cloned, which shares this memory, and encoded by the reader.
-const ENCODED_BYTES_MAX: usize = 4 << 10;
-/// Instead of a longer command, the value is recorded: unlike a command, it is split into parts.
-const COMMAND_BYTES_MAX: usize = 32 << 20;
 /// Writers pause for a millisecond for each megabyte of changes that wait beyond this, ...
 const LAG_BYTES: usize = 8 << 20;
 /// ... but at most this long, since a coordinator's link also has requests for other keys.
-const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// A clone counts as at most this many bytes of changes.
-const CLONE_BYTES_MAX: usize = 1 << 20;
+const PAUSE_MAX_US: u64 = 200_000;
 /// Maximum memory of the waiting records.
 pub(super) const BYTES_MAX: usize = 256 << 20;
-
-/// What waits in a queue.
-pub(super) enum Item {
-    /// Records.
-    Block(Vec<u8>),
-    /// A record that announces a value, and the value.
-    Clone(Vec<u8>, Frozen),
-}
+/// A shard updates the totals when its records have changed by this many bytes.
+const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
 
 /// The records since the reader last took them.
 #[derive(Default)]
 pub(super) struct Round {
     pub(super) items: VecDeque<Item>,
-    /// The positions of the clones, by database and name, with the database that they were recorded in, and their sizes.
-    clones: HashMap<(u8, Vec<u8>), (usize, u8, usize)>,
-    bytes: usize,
-    /// The size of the clones. They take that much memory once the store has changed its own values.
-    cloned_bytes: usize,
     /// The size of the changes, without what the walk has found.
     pub(super) changed_bytes: usize,
     /// The databases that were flushed or swapped, as a bit set, unless they had no records.
     pub(super) replaced: DbSet,
-    /// Those with records in any round so far.
-    used: DbSet,
 }
 
-impl Round {
-    /// Returns this round, and begins the next one.
-    pub(super) fn take(&mut self) -> Round {
-        std::mem::replace(self, Round { used: self.used, ..Round::default() })
-    }
-
-    fn write(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
-        if !matches!(self.items.back(), Some(Item::Block(block)) if block.len() < BLOCK_BYTES - ENCODED_BYTES_MAX)
-        {
-            self.items.push_back(Item::Block(Vec::new()));
-        }
-        if let Some(Item::Block(block)) = self.items.back_mut() {
-            let before = block.len();
-            write(block);
-            self.bytes += block.len() - before;
-        }
-    }
-
-    pub(super) fn push(&mut self, record: &Record<'_>) {
-        self.write(|out| record.append(out));
-    }
-
-    /// Records a value. Returns its size if it was cloned.
-    fn push_value(&mut self, key: Key<'_>, view: &Outline<'_>) -> usize {
-        self.supersede(key);
-        let size = view.value.string_len().unwrap_or(view.charged);
-        let head = Record::Value(key, Metadata::of(view), size as u64);
-        if size > ENCODED_BYTES_MAX {
-            let mut block = Vec::new();
-            head.append(&mut block);
-            self.bytes += 2 * (block.len() + size_of::<Item>());
-            self.clones.insert((key.db, key.name.to_vec()), (self.items.len(), key.db, size));
-            self.cloned_bytes += size;
-            self.items.push_back(Item::Clone(block, Frozen::of(view.value)));
-            return size;
-        }
-        match view.value.open(&mut Vec::new()) {
-            Value::Str(string) => self.push(&Record::String(key, Metadata::of(view), &string)),
-            value => self.write(|out| {
-                head.append(out);
-                record::portion(out, |out| {
-                    append_part(out, value);
-                    false
-                });
-            }),
-        }
-        0
-    }
-
-    /// Replaces the clone of a key's old value by a removal, so that clones keep no memory that the store has given up.
-    fn supersede(&mut self, key: Key<'_>) {
-        if !self.clones.is_empty()
-            && let Some((at, db, size)) = self.clones.remove(&(key.db, key.name.to_vec()))
-        {
-            self.cloned_bytes -= size;
-            self.items[at] = removal(Key { db, ..key });
-        }
-    }
-}
-
-fn removal(key: Key<'_>) -> Item {
-    let mut block = Vec::new();
-    Record::Removal(key).append(&mut block);
-    Item::Block(block)
-}
-
-/// The state that a reader shares with the writers.
+/// What the writers of one shard use. It has cache lines of its own.
 #[derive(Default)]
-pub(super) struct State {
-    pub(super) round: Round,
-    /// Writers pause at least this long.
-    pub(super) brake: Duration,
-    /// Each key is recorded as removed, which tells only its name.
-    pub(super) has_names_only: bool,
-    /// Set while nobody reads: writers do not pause, and the records may take this many bytes.
-    pub(super) backlog: Option<usize>,
-    pub(super) rounds: Option<Arc<Rounds>>,
-    pub(super) has_ended: bool,
-    pub(super) has_overflowed: bool,
-}
-
-impl State {
-    /// Returns where records go, unless there will be no more.
-    fn open(&mut self) -> Option<&mut Round> {
-        if let Some(rounds) = &self.rounds {
-            rounds.mark();
-        }
-        let Round { bytes, cloned_bytes, .. } = self.round;
-        let is_full =
-            bytes > BYTES_MAX || self.backlog.is_some_and(|most| bytes + cloned_bytes > most);
-        if !self.has_ended && is_full {
-            (self.round, self.has_ended, self.has_overflowed) = (Round::default(), true, true);
-        }
-        (!self.has_ended).then_some(&mut self.round)
-    }
+#[repr(align(64))]
+struct Shard {
+    buffer: Buffer,
+    /// The part of the buffer's sizes that the totals have.
+    counted: Sizes<usize>,
+    rounds: Option<Arc<Rounds>>,
 }
 
 /// The queue of a reader.
 #[derive(Default)]
-pub(super) struct Queue(pub(super) Mutex<State>);
+pub(super) struct Queue {
+    shards: [Mutex<Shard>; SHARDS],
+    /// The shards with records, as a bit set.
+    filled: AtomicU32,
+    sequence: Sequence,
+    totals: Sizes<AtomicUsize>,
+    /// See [`Round::replaced`]. Whoever uses several shards locks this first.
+    replaced: Mutex<DbSet>,
+    /// Writers pause for at least this many microseconds.
+    pub(super) brake_us: AtomicU64,
+    /// Each key is recorded as removed, which tells only its name.
+    pub(super) has_names_only: AtomicBool,
+    /// Above 0 while nobody reads: writers do not pause, and the records may take this many bytes.
+    pub(super) backlog: AtomicUsize,
+    pub(super) has_ended: AtomicBool,
+    pub(super) has_overflowed: AtomicBool,
+}
+
+impl Queue {
+    /// Marks the open one of these rounds with each record.
+    pub(super) fn mark_changes(&self, rounds: &Arc<Rounds>) {
+        self.shards.iter().for_each(|shard| shard.lock().rounds = Some(rounds.clone()));
+        rounds.mark_all_keys();
+    }
+
+    pub(super) fn changed_bytes(&self) -> usize {
+        self.shards.iter().map(|shard| shard.lock().buffer.sizes.changed).sum()
+    }
+
+    /// Returns this round, and begins the next one.
+    pub(super) fn take(&self) -> Round {
+        let mut replaced = self.replaced.lock();
+        let mut round = Round { replaced: std::mem::take(&mut replaced), ..Round::default() };
+        let filled = self.filled.swap(0, SeqCst);
+        let filled = (0..SHARDS).filter(|at| filled >> at & 1 == 1);
+        let mut shards: SmallVec<[_; SHARDS]> = filled.map(|at| self.shards[at].lock()).collect();
+        let bytes = shards.iter().map(|shard| shard.buffer.block.len()).sum();
+        if (1..BLOCK_BYTES).contains(&bytes) && shards.iter().all(|it| it.buffer.items.is_empty()) {
+            let mut block = Vec::with_capacity(bytes);
+            shards.iter_mut().for_each(|shard| block.append(&mut shard.buffer.block));
+            round.items.push_back(Item::Block(block));
+        }
+        let mut items = Vec::new();
+        for mut shard in shards {
+            round.changed_bytes += shard.buffer.sizes.changed;
+            shard.buffer.end_block();
+            items.append(&mut shard.buffer.restart());
+            self.count(&mut shard);
+        }
+        items.sort_by_key(|it| it.place);
+        round.items.extend(items.into_iter().map(|it| it.item));
+        round
+    }
+
+    /// Adds a record between the earlier and the later ones of all shards. `follow` adapts each buffer to it, and
+    /// `databases` are those that it replaces.
+    pub(super) fn add_for_all(
+        &self,
+        record: Option<Record<'_>>,
+        databases: DbSet,
+        follow: impl Fn(&mut Buffer),
+    ) {
+        let mut replaced = self.replaced.lock();
+        let mut shards = self.shards.each_ref().map(Mutex::lock);
+        shards[0].rounds.iter().for_each(|rounds| rounds.mark_all_keys());
+        if self.has_ended.load(Relaxed) {
+            return;
+        }
+        for shard in &mut shards {
+            follow(&mut shard.buffer);
+            shard.buffer.end_block();
+            *replaced |= databases & shard.buffer.used;
+            self.count(shard);
+        }
+        let (place, first) = (self.sequence.advance(), &mut shards[0].buffer);
+        first.items.extend(record.map(|record| Ordered { place, item: Item::of(&record) }));
+        first.sizes.encoded += size_of::<Ordered>();
+        self.filled.fetch_or(1, SeqCst);
+    }
+
+    /// Brings the totals up to date with a shard.
+    fn count(&self, shard: &mut Shard) {
+        let add = |total: &AtomicUsize, new: usize, old: usize| {
+            if new != old {
+                total.fetch_add(new.wrapping_sub(old), Relaxed);
+            }
+        };
+        let new = shard.buffer.sizes;
+        let old = std::mem::replace(&mut shard.counted, new);
+        add(&self.totals.encoded, new.encoded, old.encoded);
+        add(&self.totals.cloned, new.cloned, old.cloned);
+        add(&self.totals.changed, new.changed, old.changed);
+    }
+
+    /// Drops all records if they take too much memory. There are no further ones then.
+    fn check_size(&self) {
+        let (encoded, backlog) = (self.totals.encoded.load(Relaxed), self.backlog.load(Relaxed));
+        let is_full = encoded > BYTES_MAX
+            || backlog > 0 && encoded + self.totals.cloned.load(Relaxed) > backlog;
+        if is_full && !self.has_ended.load(Relaxed) {
+            // This comes first: a reader that misses records must find out why.
+            self.has_overflowed.store(true, SeqCst);
+            self.has_ended.store(true, SeqCst);
+            self.take();
+        }
+    }
+}
 
 impl Recorder for Queue {
-    fn key(&self, db: u8, name: &[u8], change: Change<'_>) -> Duration {
-        let (mut state, key) = (self.0.lock(), Key { db, name });
-        let (brake, has_names_only) = (state.brake, state.has_names_only);
-        let pause_max = if state.backlog.is_some() { Duration::ZERO } else { PAUSE_MAX };
-        let Some(round) = state.open() else { return Duration::ZERO };
-        round.used |= 1 << db;
-        let (before, mut cloned) = (round.bytes, 0);
-        match if has_names_only { Change::Removed } else { change } {
-            Change::Removed => {
-                round.supersede(key);
-                round.push(&Record::Removal(key));
-            }
-            Change::Edited { view, now, words }
-                if words.iter().map(|word| word.len()).sum::<usize>() <= COMMAND_BYTES_MAX =>
-            {
-                let edit = Edit { deadline: view.expires_at, now, words: words.into() };
-                round.push(&Record::Edit(key, edit));
-            }
-            Change::Found(view) | Change::Written(view) | Change::Edited { view, .. } => {
-                cloned = round.push_value(key, view).min(CLONE_BYTES_MAX);
-            }
+    fn key(&self, changed: ChangedKey<'_>, change: Change<'_>, encoded: &mut Vec<u8>) -> Duration {
+        self.check_size();
+        let shard = &mut *self.shards[changed.shard].lock();
+        shard.rounds.iter().for_each(|rounds| rounds.mark_key(changed.hash));
+        if self.has_ended.load(SeqCst) {
+            return Duration::ZERO;
         }
-        if !matches!(change, Change::Found(_)) {
-            round.changed_bytes += round.bytes - before + cloned;
+        let (buffer, key) = (&mut shard.buffer, Key { db: changed.db, name: changed.name });
+        if buffer.sizes.encoded == 0 {
+            self.filled.fetch_or(1 << changed.shard, SeqCst);
         }
-        let excess_mb = round.changed_bytes.saturating_sub(LAG_BYTES) >> 20;
-        Duration::from_millis(excess_mb as u64).max(brake).min(pause_max)
+        match self.has_names_only.load(Relaxed) {
+            true => {
+                let before = buffer.sizes.changed;
+                buffer.add(key, Change::Removed, &mut Vec::new(), &self.sequence);
+                if matches!(change, Change::Found(_)) {
+                    buffer.sizes.changed = before;
+                }
+            }
+            false => buffer.add(key, change, encoded, &self.sequence),
+        }
+        let is_unread = self.backlog.load(Relaxed) > 0;
+        if is_unread
+            || buffer.sizes.encoded >= shard.counted.encoded + UNCOUNTED_BYTES_MAX
+            || buffer.sizes.cloned != shard.counted.cloned
+        {
+            self.count(shard);
+        }
+        let excess_mb = self.totals.changed.load(Relaxed).saturating_sub(LAG_BYTES) >> 20;
+        match (1000 * excess_mb as u64).max(self.brake_us.load(Relaxed)) {
+            us if us == 0 || is_unread => Duration::ZERO,
+            us => Duration::from_micros(us.min(PAUSE_MAX_US)),
+        }
+    }
+
+    fn barrier(&self) {
+        self.add_for_all(None, 0, |_| {});
     }
 
     fn flush(&self, db: Option<u8>) {
-        if let Some(round) = self.0.lock().open() {
-            let flushed = round.clones.extract_if(|(of, _), _| db.is_none_or(|db| db == *of));
-            flushed.for_each(|((_, name), (at, db, size))| {
-                round.cloned_bytes -= size;
-                round.items[at] = removal(Key { db, name: &name });
-            });
-            round.replaced |= db.map_or(DbSet::MAX, |db| 1 << db) & round.used;
-            round.push(&Record::Flush(db));
-        }
+        self.check_size();
+        let databases = db.map_or(DbSet::MAX, |db| 1 << db);
+        self.add_for_all(Some(Record::Flush(db)), databases, |buffer| buffer.flush(db));
     }
 
     fn swap(&self, a: u8, b: u8) {
-        if let Some(round) = self.0.lock().open() {
-            let swapped: Vec<_> =
-                round.clones.extract_if(|(db, _), _| [a, b].contains(db)).collect();
-            round
-                .clones
-                .extend(swapped.into_iter().map(|((db, name), at)| ((a + b - db, name), at)));
-            let both = 1 << a | 1 << b;
-            if round.used & both != 0 {
-                round.used |= both;
-                round.replaced |= both;
-            }
-            round.push(&Record::Swap(a, b));
-        }
+        self.check_size();
+        self.add_for_all(Some(Record::Swap(a, b)), 1 << a | 1 << b, |buffer| buffer.swap(a, b));
     }
 }

@@ -1,6 +1,8 @@
 //! Reads the journal of a store.
 
-use super::queue::{BLOCK_BYTES, BYTES_MAX, Item, Queue, Round};
+use super::buffer::Item;
+use super::frame;
+use super::queue::{BLOCK_BYTES, BYTES_MAX, Queue, Round};
 use super::record::{self, Record};
 use super::rounds::Rounds;
 use crate::dump::Portions;
@@ -8,9 +10,11 @@ use crate::slot::SlotSet;
 use crate::stats::now_us;
 use crate::store::DbSet;
 use crate::store::{Feed, Store};
+use bytes::Bytes;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 /// Interval between records of the time.
@@ -43,7 +47,7 @@ pub(crate) struct Backlog(std::sync::Weak<Queue>);
 impl Backlog {
     /// Returns the size of the changes that wait for the reader.
     pub(crate) fn bytes(&self) -> usize {
-        self.0.upgrade().map_or(0, |queue| queue.0.lock().round.changed_bytes)
+        self.0.upgrade().map_or(0, |queue| queue.changed_bytes())
     }
 }
 
@@ -65,7 +69,7 @@ pub(crate) struct Reader {
 impl Reader {
     pub(crate) fn new(store: Arc<Store>, slots: SlotSet) -> Self {
         let (queue, time) = (Arc::new(Queue::default()), now_us() / 1000);
-        queue.0.lock().round.push(&Record::Time(time.saturating_sub(STALE_MS)));
+        queue.add_for_all(Some(Record::Time(time.saturating_sub(STALE_MS))), 0, |_| {});
         let feed = Feed::new(store, slots, queue.clone());
         Reader {
             feed,
@@ -81,7 +85,7 @@ impl Reader {
 
     /// Records each key as removed, for a caller that needs only the names.
     pub(crate) fn omit_values(&self) {
-        self.queue.0.lock().has_names_only = true;
+        self.queue.has_names_only.store(true, SeqCst);
     }
 
     /// Continues the walk for a step, or for as many bytes as have changed in the last round, so that writers cannot
@@ -112,15 +116,32 @@ impl Reader {
 
     /// Appends the next block of a round, or returns false at its end. A round has the records up to its first call.
     pub(crate) fn read(&mut self, out: &mut Vec<u8>) -> Result<bool, Overflow> {
+        self.read_sharing(out, None)
+    }
+
+    /// Does the same. If the block ends with a piece of a long string, that goes to `tail`, without a copy.
+    pub(crate) fn read_sharing(
+        &mut self,
+        out: &mut Vec<u8>,
+        mut tail: Option<&mut Bytes>,
+    ) -> Result<bool, Overflow> {
         if self.round.is_none() {
             self.take();
         }
-        if self.queue.0.lock().has_overflowed {
+        if self.has_overflowed() {
             return Err(Overflow);
         }
         let start = out.len();
         while out.len() - start < BLOCK_BYTES / 2 {
             if let Some(portions) = &mut self.portions {
+                if let Some(tail) = tail.as_deref_mut().filter(|_| portions.is_long_string()) {
+                    let at = out.len();
+                    if !record::portion(out, |out| portions.next_sharing(out, tail)) {
+                        self.portions = None;
+                    }
+                    frame::lengthen(&mut out[at..], tail.len());
+                    break;
+                }
                 if !record::portion(out, |out| portions.next(out)) {
                     self.portions = None;
                 }
@@ -146,19 +167,19 @@ impl Reader {
         if is_time || !self.feed.is_filling() {
             self.feed.settle(now);
         }
-        let round = self.queue.0.lock().round.take();
+        let round = self.queue.take();
         self.add(round, now);
     }
 
     /// Marks the open one of these rounds with each record.
     pub(crate) fn mark_changes(&self, rounds: Arc<Rounds>) {
-        self.queue.0.lock().rounds = Some(rounds);
+        self.queue.mark_changes(&rounds);
     }
 
     /// Begins to read a round that ends between two requests. `run` is called at that moment.
     pub(crate) fn cut<T>(&mut self, run: impl FnOnce() -> T) -> T {
         let now = now_us() / 1000;
-        let take = || (run(), self.queue.0.lock().round.take());
+        let take = || (run(), self.queue.take());
         let (result, round) = self.feed.between_requests(now, take);
         self.add(round, now);
         result
@@ -167,11 +188,16 @@ impl Reader {
     fn add(&mut self, mut round: Round, now: u64) {
         if now.abs_diff(self.time) >= TIME_EVERY_MS {
             self.time = now;
-            round.push(&Record::Time(self.feed.expired_until(now).saturating_sub(STALE_MS)));
+            round.items.push_back(Item::of(&Record::Time(
+                self.feed.expired_until(now).saturating_sub(STALE_MS),
+            )));
         }
         self.changed_bytes = round.changed_bytes;
         self.replaced |= round.replaced;
-        self.round.get_or_insert_default().append(&mut round.items);
+        match &mut self.round {
+            Some(items) => items.append(&mut round.items),
+            None => self.round = Some(round.items),
+        }
     }
 
     /// Ends the journal between two requests. The current round then has all remaining records.
@@ -182,7 +208,7 @@ impl Reader {
     /// Does the same, and calls `run` at that moment.
     pub(crate) fn end_with<T>(&mut self, run: impl FnOnce() -> T) -> T {
         let result = self.feed.between_requests(now_us() / 1000, || {
-            self.queue.0.lock().has_ended = true;
+            self.queue.has_ended.store(true, SeqCst);
             run()
         });
         self.take();
@@ -206,15 +232,15 @@ impl Reader {
 
     /// Lets this many bytes of changes wait without slowing writers, or ends that.
     pub(crate) fn set_backlog(&self, bytes: Option<usize>) {
-        self.queue.0.lock().backlog = bytes;
+        self.queue.backlog.store(bytes.map_or(0, |bytes| bytes.max(1)), SeqCst);
     }
 
     pub(crate) fn has_overflowed(&self) -> bool {
-        self.queue.0.lock().has_overflowed
+        self.queue.has_overflowed.load(SeqCst)
     }
 
     /// Makes connections pause at least this long after they have written to the reader's keys.
     pub(crate) fn brake(&self, pause: Duration) {
-        self.queue.0.lock().brake = pause;
+        self.queue.brake_us.store(pause.as_micros() as u64, SeqCst);
     }
 }

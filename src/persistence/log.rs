@@ -188,7 +188,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             let has_saved = std::mem::replace(&mut last_saves, saves) != saves;
             let sets_watermark = server.process.is_server() && (has_saved || is_last);
             if sets_watermark {
-                self.outflow.rounds.mark();
+                self.outflow.rounds.mark_all_keys();
             }
             match self.write(is_awaited || is_last || sets_watermark) {
                 Ok(()) if sets_watermark => self.set_watermark(),
@@ -275,7 +275,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         drop(self.rewrite.take().map(ScopedJoinHandle::join));
         drop(self.file.take().map(LogFile::finish));
         (self.unnamed, self.retry_at) = (None, Instant::now());
-        self.outflow.rounds.mark();
+        self.outflow.rounds.mark_all_keys();
     }
 
     /// Gives the file up. It keeps its whole rounds until a rewrite replaces it.
@@ -285,7 +285,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         self.server.log.update(|status| status.failure = Some(LogFailure::Broken(why)));
         // Changes are no longer noticed, so all output that has to wait for the log must.
         self.outflow.rounds.close();
-        self.outflow.rounds.mark();
+        self.outflow.rounds.mark_all_keys();
         self.server.regulate_log();
         (self.file, self.unnamed, self.retry_at) = (None, None, Instant::now() + SECOND);
     }

@@ -6,6 +6,7 @@
 //! switchover, or after it was dropped.
 
 mod backlog;
+mod frames;
 mod line;
 
 pub(crate) use backlog::Retained;
@@ -153,7 +154,7 @@ impl Task {
             _ = ended => {}
             () = work => {}
         }
-        self.outflow.rounds.mark();
+        self.outflow.rounds.mark_all_keys();
         let keep = async {
             if let Some(backlog) = backlog {
                 backlog.suspend(&self.server);
@@ -176,7 +177,7 @@ impl Task {
 
     fn stall(&self, error: &anyhow::Error) {
         // The backlog may overflow, so all output must wait.
-        self.outflow.rounds.mark();
+        self.outflow.rounds.mark_all_keys();
         self.server.replication.enter(self.outflow.number, Phase::Stalled);
         (self.report)(Report::Stalled(format!("{error:#}")));
     }

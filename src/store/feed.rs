@@ -1,6 +1,7 @@
 //! Connects a reader of the journal to the shards, and walks through them for it.
 
 use super::DbSet;
+use super::journal::ChangedKey;
 use super::journal::{Change, Recorder, Tap, Taps};
 use super::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
 use super::{SHARDS, Shard, Store};
@@ -71,7 +72,8 @@ impl Feed {
                     && limit.has(key)
                 {
                     let view = shard.outline(handle, now, &self.store.budget);
-                    self.recorder.key(db, key, Change::Found(&view));
+                    let key = ChangedKey { db, name: key, shard: index, hash: 0 };
+                    self.recorder.key(key, Change::Found(&view), &mut Vec::new());
                     (keys, bytes) = (keys + 1, bytes + view.charged);
                 }
             });
@@ -87,7 +89,11 @@ impl Feed {
     pub(crate) fn report(&self, db: u8, key: &[u8], now: u64) {
         let keyspace = self.store.lock_keys(db, now, std::iter::once(key));
         if let Some(view) = keyspace.view_stored(key) {
-            self.recorder.key(db, key, Change::Found(&view));
+            self.recorder.key(
+                ChangedKey::new(db, key, self.store.hash(key)),
+                Change::Found(&view),
+                &mut Vec::new(),
+            );
         }
     }
 

@@ -7,6 +7,7 @@ use super::DbSet;
 use super::access::Outline;
 use super::hash::{KeyHasher, slot_in};
 use super::index::position_in_slot;
+use super::partition::shard_index;
 use crate::slot::{SlotSet, slot_of};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -25,10 +26,31 @@ pub(crate) enum Change<'a> {
     Removed,
 }
 
+/// The key of a change.
+#[derive(Clone, Copy)]
+pub(crate) struct ChangedKey<'a> {
+    pub(crate) db: u8,
+    pub(crate) name: &'a [u8],
+    pub(crate) shard: usize,
+    /// The half of its hash that does not depend on its slot. 0 for a key that a walk has found.
+    pub(crate) hash: u32,
+}
+
+impl<'a> ChangedKey<'a> {
+    pub(super) fn new(db: u8, name: &'a [u8], hash: u64) -> Self {
+        ChangedKey { db, name, shard: shard_index(hash), hash: hash as u32 }
+    }
+}
+
 /// A reader of the journal, as the store sees it.
 pub(crate) trait Recorder: Send + Sync {
     /// Records a key. Returns how long its writer should pause, so that the reader can catch up.
-    fn key(&self, db: u8, name: &[u8], change: Change<'_>) -> Duration;
+    ///
+    /// All readers of a change get the same `encoded`, which is empty at first. The first one may leave its record
+    /// there, so that the others only copy it.
+    fn key(&self, key: ChangedKey<'_>, change: Change<'_>, encoded: &mut Vec<u8>) -> Duration;
+    /// Keeps all records so far ahead of later ones. Otherwise, only those of one shard keep their order.
+    fn barrier(&self) {}
 
     /// Records that a database, or each one, is flushed.
     fn flush(&self, db: Option<u8>);
@@ -82,6 +104,8 @@ pub(super) struct Taps {
     pub(super) open: Vec<Open>,
     /// The longest pause that they have asked of the current command.
     pub(super) pause: Duration,
+    /// See [`Recorder::key`].
+    pub(super) encoded: Vec<u8>,
 }
 
 impl Taps {
@@ -103,10 +127,17 @@ impl Taps {
         extent: Option<Extent>,
     ) {
         let Some(db) = db else { return };
+        self.encoded.clear();
         for tap in self.taps.iter().filter(|tap| tap.covers(hasher, hash, db, key)) {
             match extent {
                 Some(extent) => return self.open.push(Open { hash, db, key: key.into(), extent }),
-                None => _ = tap.recorder.key(db, key, Change::Removed),
+                None => {
+                    _ = tap.recorder.key(
+                        ChangedKey::new(db, key, hash),
+                        Change::Removed,
+                        &mut self.encoded,
+                    )
+                }
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Finds keys by their names, while the store serves.
 
+use super::journal::ChangedKey;
 use super::journal::{Change, Recorder};
 use super::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
 use super::{DbSet, Feed, Store};
@@ -70,7 +71,12 @@ impl Affected {
 }
 
 impl Recorder for Affected {
-    fn key(&self, db: u8, name: &[u8], change: Change<'_>) -> Duration {
+    fn key(
+        &self,
+        ChangedKey { db, name, .. }: ChangedKey<'_>,
+        change: Change<'_>,
+        _: &mut Vec<u8>,
+    ) -> Duration {
         if !self.change.affects(name) {
             return Duration::ZERO;
         }

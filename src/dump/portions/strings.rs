@@ -11,14 +11,21 @@ const TRUST: usize = 8;
 /// Appends up to `most` bytes, from `at` on. Returns whether more follow.
 #[inline]
 pub(super) fn write(out: &mut Vec<u8>, bytes: &[u8], at: &mut u64, most: usize) -> bool {
+    let piece = begin(out, bytes, at, most);
+    out.extend_from_slice(piece);
+    *at < bytes.len() as u64
+}
+
+/// Returns the next piece, and appends what precedes it.
+#[inline]
+pub(super) fn begin<'a>(out: &mut Vec<u8>, bytes: &'a [u8], at: &mut u64, most: usize) -> &'a [u8] {
     let rest = &bytes[*at as usize..];
     let (piece, after) = rest.split_at(most.min(rest.len()));
     if *at == 0 && !after.is_empty() {
         number(out, bytes.len() as u64);
     }
-    out.extend_from_slice(piece);
     *at += piece.len() as u64;
-    !after.is_empty()
+    piece
 }
 
 /// A string that arrives in pieces.

@@ -1,9 +1,10 @@
 //! What an owner has for its standby and is not known to have arrived. It outlasts a stream that fails, so that the next
 //! one need not fill the standby again.
 
+use super::frames::{Frames, Offset};
 use super::line::Line;
 use crate::config::Setting;
-use crate::journal::{Reader, frame};
+use crate::journal::Reader;
 use crate::state::Server;
 use crate::state::durability::replication::Position;
 use anyhow::Result;
@@ -27,7 +28,7 @@ pub(super) struct Backlog {
     pub(super) journal: Reader,
     pub(super) confirmed: Position,
     /// The frames of the round that is being sent.
-    out: Vec<u8>,
+    out: Frames,
     /// They are kept up to this size; 0 until the standby is filled.
     out_max: usize,
     /// None of them was dropped.
@@ -43,7 +44,7 @@ impl Backlog {
         Backlog {
             journal,
             confirmed,
-            out: Vec::new(),
+            out: Frames::default(),
             out_max: 0,
             is_whole: true,
             records_end: None,
@@ -61,20 +62,20 @@ impl Backlog {
         line: &mut Line<'_>,
         end: impl FnOnce(&mut Vec<u8>),
     ) -> Result<()> {
-        let mut sent = 0;
-        while frame::append(&mut self.out, frame::RECORDS, |out| self.journal.read(out))? {
-            if self.out.len() - sent >= WRITE_BYTES {
-                line.send(&self.out[sent..], false).await?;
+        let mut sent = Offset::default();
+        while self.out.read(&mut self.journal)? {
+            if self.out.len() - sent.bytes >= WRITE_BYTES {
+                line.send(&mut self.out.slices(sent), false).await?;
                 if self.out.len() > self.out_max {
                     self.out.clear();
                     self.is_whole = false;
                 }
-                sent = self.out.len();
+                sent = self.out.end();
             }
         }
-        self.records_end = Some(self.out.len());
-        end(&mut self.out);
-        line.send(&self.out[sent..], true).await?;
+        self.records_end = Some(self.out.encoded.len());
+        end(&mut self.out.encoded);
+        line.send(&mut self.out.slices(sent), true).await?;
         self.confirm();
         Ok(())
     }
@@ -83,10 +84,10 @@ impl Backlog {
         self.confirmed.rounds += 1;
         (self.is_whole, self.records_end) = (true, None);
         // The next round is likely as large, and fresh memory costs more than filling it.
-        let kept = (4 * self.out.len()).clamp(4 * WRITE_BYTES, KEPT_BYTES_MAX);
+        let kept = (4 * self.out.encoded.len()).clamp(4 * WRITE_BYTES, KEPT_BYTES_MAX);
         self.out.clear();
-        if self.out.capacity() > 4 * kept {
-            self.out.shrink_to(kept);
+        if self.out.encoded.capacity() > 4 * kept {
+            self.out.encoded.shrink_to(kept);
         }
     }
 
@@ -110,7 +111,7 @@ impl Backlog {
             self.confirm();
         }
         // The next round begins with these records, and notes all other state again.
-        self.out.truncate(self.records_end.take().unwrap_or(usize::MAX));
+        self.out.encoded.truncate(self.records_end.take().unwrap_or(usize::MAX));
         self.journal.set_backlog(None);
     }
 

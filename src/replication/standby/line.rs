@@ -27,6 +27,9 @@ const FILL_STALL: Duration = Duration::from_secs(5);
 /// Pause between attempts to begin. The standby may get its table later than the owner.
 const RETRY: Duration = Duration::from_millis(20);
 
+/// Maximum number of slices in one write.
+const SLICES_MAX: usize = 64;
+
 /// What an owner can send instead of all keys.
 #[derive(Clone, Copy)]
 pub(super) struct Offer {
@@ -91,8 +94,14 @@ impl<'a> Line<'a> {
     }
 
     /// Sends frames. If they end a round, waits until it is applied.
-    pub(super) async fn send(&mut self, mut frames: &[u8], ends_round: bool) -> Result<()> {
-        self.server.replication.count_bytes(self.outflow.number, frames.len());
+    pub(super) async fn send(
+        &mut self,
+        mut frames: &mut [IoSlice<'_>],
+        ends_round: bool,
+    ) -> Result<()> {
+        self.server
+            .replication
+            .count_bytes(self.outflow.number, frames.iter().map(|it| it.len()).sum());
         self.is_due = ends_round;
         poll_fn(|cx| -> Poll<Result<()>> {
             let written = self.write(cx, &mut frames);
@@ -108,12 +117,18 @@ impl<'a> Line<'a> {
     }
 
     /// Returns whether all is written.
-    fn write(&mut self, cx: &mut task::Context<'_>, bytes: &mut &[u8]) -> Result<bool> {
+    fn write(
+        &mut self,
+        cx: &mut task::Context<'_>,
+        bytes: &mut &mut [IoSlice<'_>],
+    ) -> Result<bool> {
         while !bytes.is_empty() && self.stream.poll_write_ready(cx)?.is_ready() {
-            let rest = *bytes;
-            match self.stream.try_write(&[IoSlice::new(rest)]) {
+            match self.stream.try_write(&bytes[..bytes.len().min(SLICES_MAX)]) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                written => (*bytes, self.silence) = (&rest[written?..], Duration::ZERO),
+                written => {
+                    IoSlice::advance_slices(bytes, written?);
+                    self.silence = Duration::ZERO;
+                }
             }
         }
         Ok(bytes.is_empty() && self.stream.is_sent(cx)?)

@@ -221,7 +221,7 @@ impl Log {
         }
         if holds && !std::mem::replace(is_holding, true) {
             // The next round can make the promise.
-            outflow.rounds.mark();
+            outflow.rounds.mark_all_keys();
         }
         *is_holding = holds;
         if is_broken {

@@ -230,6 +230,11 @@ impl Replication {
         if has_files {
             self.estate.note(kind, bytes);
         }
+        if kind == Kind::Tickets {
+            // Without this note, a successor would drop the keys of slots that have arrived.
+            let awaited = Keeper::ALL.into_iter().filter_map(|keeper| self.awaited(keeper));
+            awaited.for_each(|outflow| outflow.rounds.mark_all_keys());
+        }
     }
 
     /// Has the standby sync its log, if it keeps one, before it acknowledges the open round.

@@ -2,6 +2,7 @@
 //! no change of a key: neither clients nor the journal's readers learn of it.
 
 use super::{Keyspace, Stored};
+use crate::store::ChangedKey;
 use crate::store::journal::{Change, Recorder, Taps};
 use crate::store::search::Affected;
 use crate::store::{Events, SHARDS, Store, databases, shard_index};
@@ -31,7 +32,8 @@ struct Muted<'a> {
 impl<'a> Muted<'a> {
     fn new(store: &'a Store, now: u64) -> Self {
         let (mut keyspace, nobody) = (store.lock_all(0, now), Arc::<Events>::default());
-        keyspace.close_changes();
+        // The next records of a key may come from another shard.
+        keyspace.record(|reader| reader.barrier());
         let mut taps = Vec::with_capacity(SHARDS);
         for shard in keyspace.guards.iter_mut().flatten() {
             // No search knows the entries of flushed databases.
@@ -76,13 +78,14 @@ impl<'a> Muted<'a> {
         }
         // The key may have crossed the position of a reader's walk, or the border of its slots.
         let after = self.readers(db, &name);
+        let key = ChangedKey::new(db, &name, self.store.hash(&name));
         let lacks = |all: &Readers, one| !all.iter().any(|other| Arc::ptr_eq(one, other));
         for reader in before.iter().filter(|one| lacks(&after, one)) {
-            reader.key(db, &name, Change::Removed);
+            reader.key(key, Change::Removed, &mut Vec::new());
         }
         for reader in after.iter().filter(|one| lacks(&before, one)) {
             if let Some(view) = self.keyspace.view_stored(&name) {
-                reader.key(db, &name, Change::Found(&view));
+                reader.key(key, Change::Found(&view), &mut Vec::new());
             }
         }
     }

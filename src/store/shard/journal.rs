@@ -3,7 +3,11 @@
 use super::super::Budget;
 use super::super::journal::{Change, Extent, Open, Taps};
 use super::Shard;
+use crate::store::ChangedKey;
 use std::time::Duration;
+
+/// The list of open changes keeps room for so many, which spares most commands an allocation.
+const OPEN_KEPT: usize = 16;
 
 impl Shard {
     /// Reports the open changes of a key, with the command that has the same effect, if there is one.
@@ -32,15 +36,18 @@ impl Shard {
 
     #[inline(never)]
     fn report_all(&mut self, now: u64, budget: &Budget) {
-        for open in std::mem::take(&mut self.followers.journal.open) {
-            self.report(&open, None, now, budget);
-        }
+        let mut all = std::mem::take(&mut self.followers.journal.open);
+        all.drain(..).for_each(|open| self.report(&open, None, now, budget));
+        all.shrink_to(OPEN_KEPT);
+        self.followers.journal.open = all;
     }
 
     fn report(&mut self, open: &Open, words: Option<&[&[u8]]>, now: u64, budget: &Budget) {
         let (&Open { hash, db, ref key, extent }, tag) = (open, self.tags.of(open.db));
         let found = self.index.find(hash, |handle| self.entries.is(handle, tag, key));
         let Some(handle) = found else { return };
+        let mut encoded = std::mem::take(&mut self.followers.journal.encoded);
+        encoded.clear();
         let view = &self.outline(handle, now, budget);
         let change = match (extent, words) {
             (Extent::Deadline, _) => Change::Edited { view, now, words: &[] },
@@ -49,7 +56,10 @@ impl Shard {
         };
         let Taps { taps, pause, .. } = &self.followers.journal;
         let taps = taps.iter().filter(|tap| tap.covers(&self.parts.hasher, hash, db, key));
-        let pause = taps.map(|tap| tap.recorder.key(db, key, change)).fold(*pause, Duration::max);
+        let pause = taps
+            .map(|tap| tap.recorder.key(ChangedKey::new(db, key, hash), change, &mut encoded))
+            .fold(*pause, Duration::max);
         self.followers.journal.pause = pause;
+        self.followers.journal.encoded = encoded;
     }
 }

@@ -71,6 +71,12 @@ impl Outflow {
         self.rounds.changed() > self.acknowledged.load(SeqCst)
     }
 
+    /// Returns whether the standby has all changes of the key with this hash.
+    #[inline]
+    pub(crate) fn has_key(&self, hash: u64) -> bool {
+        self.rounds.changed_key(hash as u32) <= self.acknowledged.load(SeqCst)
+    }
+
     #[inline]
     pub(crate) fn is_over(&self) -> bool {
         self.is_over.load(SeqCst)
@@ -110,7 +116,7 @@ impl Outflow {
     /// Gives up what waits for a stalled stream now. Later output waits again.
     pub(crate) fn give_up(&self) {
         let round = self.rounds.close();
-        self.rounds.mark();
+        self.rounds.mark_all_keys();
         self.lost.fetch_max(round, SeqCst);
         self.decided.notify_waiters();
     }
