@@ -70,7 +70,8 @@ pub use row::{
 };
 pub(crate) use scratch::Scratch;
 pub(crate) use scripting::scripts::{
-    check_debugging, learn_script, may_write, script_keys, script_named, with_node, with_text,
+    check_debugging, knows_script, learn_script, may_write, script_keys, script_named, with_node,
+    with_text,
 };
 pub(crate) use sentinel::{SWITCH_MASTER, announce_masters};
 pub use table::COMMANDS;

@@ -34,6 +34,8 @@ mod transaction;
 pub use backend::control::Controls;
 pub(crate) use backend::handshake::{Member, connect_member};
 pub use backend::settings::{NodePassword, PasswordFile, Settings};
+pub(crate) use commands::blocking::Resumed;
+pub(crate) use router::placement::Place;
 
 use crate::cluster::{ClusterHandle, SlotTable};
 use crate::server::Server;
@@ -89,11 +91,9 @@ impl Coordinator {
         Self::begin(router, server, worker)
     }
 
-    /// Returns whether a request for this slot goes to a link now, and by this very table.
-    #[inline]
-    pub(crate) fn routes_by(&self, table: &SlotTable, slot: u16) -> bool {
-        let routes = self.router.routes();
-        std::ptr::eq(routes.table(), table) && self.router.node_of(&routes, slot).is_ok()
+    #[inline(always)]
+    pub(crate) fn router(&self) -> &Router {
+        &self.router
     }
 
     fn begin(router: Rc<Router>, server: &Arc<Server>, worker: usize) -> Self {

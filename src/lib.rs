@@ -55,8 +55,8 @@
 //! ## A GET at `larder server`
 //!
 //! The client is connected to the coordinator. If a node of the same process owns the key, the coordinator's worker
-//! takes the steps above on that node's store (`node/direct.rs`). Longer commands travel like the MGET below: to the
-//! server's own node over a socket pair (`net/in_process.rs`), and to other machines over TCP.
+//! takes the steps above at that node, with the client's session (`node/local.rs`). So it does for any command, script or
+//! transaction whose keys all belong to that node. Other requests travel like the MGET below.
 //!
 //! ## An MGET through a coordinator
 //!

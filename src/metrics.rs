@@ -352,7 +352,13 @@ impl Source {
         let serves = self.server.why_unavailable().is_none();
         let mut nodes = Vec::new();
         if serves && self.server.role != Role::Node {
-            nodes = self.report(&["nodes"]).await?.nodes;
+            nodes = match self.report(&["nodes"]).await {
+                // The script has the worker, but a restart of the server would be worse than waiting.
+                Err(_) if self.server.busy_local_node().is_some() => {
+                    return Ok(text(StatusCode::OK, "degraded: a script takes too long\n"));
+                }
+                report => report?.nodes,
+            };
         }
         Ok(match self.findings(&nodes) {
             (false, lines) => unavailable(&anyhow!(lines.join("\n"))),

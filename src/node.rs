@@ -1,13 +1,12 @@
 //! A node: executes commands on its store. As a member of a cluster, it executes only requests that its fence admits,
 //! and sends the replies only if its lease has not expired meanwhile.
 
-mod admission;
 mod blocking;
 mod compat;
-pub(crate) mod direct;
 mod following;
 pub(crate) mod inheritance;
 mod intake;
+pub(crate) mod local;
 mod locked;
 mod member;
 mod participant;
@@ -18,10 +17,9 @@ mod service;
 mod tests;
 mod transaction;
 mod walk;
-mod withheld;
 
 use crate::command::{self, Found, Lock, stored_bytes};
-use crate::coordinator::Controls;
+use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{Args, Error};
 use crate::server::Server;
 use crate::store::{self, Busy, Keyspace, LockSet, Store};
@@ -46,6 +44,8 @@ pub struct Node {
     member: Option<Member>,
     /// Passes on messages to other members.
     relay: Option<Rc<Relay>>,
+    /// The local coordinator, if this instance serves its clients.
+    coordinator: Option<Rc<Coordinator>>,
     server: Arc<Server>,
     /// Limits how many commands run in slices at the same time.
     walks: Arc<Semaphore>,
@@ -65,19 +65,25 @@ impl Node {
     ) -> Self {
         following::register_listener(server);
         let relay = |cluster| Relay::new(cluster, controls, server, worker);
-        let node = Node {
-            store,
-            member: Member::of(server, worker),
-            relay: server.member().map(relay),
-            server: server.clone(),
-            walks: Arc::new(Semaphore::new(WALKS_MAX)),
-            full_at: Cell::new(0),
-            scratch: OnceCell::new(),
-        };
+        let node = Node { relay: server.member().map(relay), ..Node::bare(store, server, worker) };
         if worker == 0 && server.member().is_some() {
             node.begin_reviews();
         }
         node
+    }
+
+    /// Creates what executes requests, without the tasks that a node has once.
+    fn bare(store: Arc<Store>, server: &Arc<Server>, worker: usize) -> Self {
+        Node {
+            store,
+            member: Member::of(server, worker),
+            relay: None,
+            coordinator: None,
+            server: server.clone(),
+            walks: Arc::new(Semaphore::new(WALKS_MAX)),
+            full_at: Cell::new(0),
+            scratch: OnceCell::new(),
+        }
     }
 
     /// Returns whether one worker serves all connections, so that no other worker needs the shards that a batch locks.

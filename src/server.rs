@@ -19,6 +19,7 @@ mod handle;
 mod heartbeats;
 mod input;
 mod listener;
+pub(crate) mod local;
 mod metadata;
 mod moderation;
 mod pending;
@@ -30,6 +31,7 @@ mod threads;
 mod timers;
 mod tls;
 mod upkeep;
+mod workers;
 
 pub use compat::*;
 pub use dispatch::{BATCH_MAX, Call, Outcome, Service};
@@ -41,9 +43,11 @@ pub(crate) use listener::{bind_tcp, resolve};
 pub(crate) use pending::{Pending, PendingLimits, Registration};
 pub use replies::{PartReply, Replies};
 pub(crate) use standby::inlet::CLOSED as STANDBY_HAS_CLOSED;
+pub(crate) use threads::start_on;
 pub use threads::{Running, start};
 pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, spawn_punctual, timeout};
 pub(crate) use tls::log_failed_handshake;
+pub(crate) use workers::Workers;
 
 pub(crate) use crate::config::canonical;
 pub(crate) use crate::state::DENIED;

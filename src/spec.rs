@@ -378,6 +378,20 @@ impl Lock {
 
 /// The requests that a coordinator's link to a node carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Class {
+    /// Requests that are executed quickly.
+    Fast,
+    /// Such requests that only read. Their replies need not queue behind those that wait for a standby or a log.
+    Reads,
+    /// Commands that may take long to execute (`flag::SLOW`).
+    Slow,
+    /// Other requests that may take long to transfer, or whose replies may.
+    Large,
+}
+
+/// Kept for programs that use an earlier release.
+#[deprecated(note = "the classes of links are internal")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkClass {
     /// Requests that are executed quickly.
     Fast,
@@ -388,6 +402,13 @@ pub enum LinkClass {
 }
 
 impl Spec {
+    /// Returns whether its reply depends on nothing but the keys that it names, and it changes nothing.
+    #[inline(always)]
+    pub(crate) fn is_plain_read(&self) -> bool {
+        self.flags & (flag::READONLY | flag::FILLS | flag::BLOCKING) == flag::READONLY
+            && self.lock == Lock::Keys
+    }
+
     /// Returns the keys that a write may change.
     pub(crate) fn written_keys<'a>(&self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
         let ranges = self.keys.ranges.iter().zip(self.touches);

@@ -12,6 +12,7 @@ pub(crate) mod fields;
 mod intake;
 mod leases;
 mod lifecycle;
+mod local;
 mod metadata;
 mod process;
 pub(crate) mod reports;
@@ -24,6 +25,7 @@ pub use auth::user::User;
 pub use blocking::awaited::Awaited;
 pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub use blocking::{BlockingRequest, Layout};
+pub(crate) use channels::Shortcut;
 pub(crate) use channels::outbox::{HANDED_BACK, Message, Publications, Receipt, Unconfirmed};
 pub use channels::topic::{Publication, Subscription, Topic};
 pub(crate) use channels::topic::{is_like_events, is_of_each_node, is_of_events};
@@ -38,6 +40,7 @@ pub use clients::memory::ClientMemory;
 pub use clients::monitors::Monitors;
 pub use clients::pause::Pause;
 pub(crate) use clients::session::DENIED;
+pub(crate) use clients::session::exposure::Exposure;
 pub(crate) use clients::session::order::Trial;
 pub use clients::session::queue::Queue;
 pub use clients::session::watching::Watching;
@@ -84,14 +87,6 @@ impl Role {
             Role::Coordinator => "coordinator",
         }
     }
-}
-
-/// The threads that execute requests at a member.
-#[derive(Clone, Copy)]
-pub(crate) struct Threads {
-    pub(crate) workers: usize,
-    /// Workers of the coordinator in the same process (`node/direct.rs`).
-    pub(crate) guests: usize,
 }
 
 /// Each command is timed separately if `slowlog-log-slower-than` is below this many microseconds.
@@ -179,6 +174,8 @@ pub struct Server {
     pub cluster: OnceLock<Arc<ClusterHandle>>,
     /// What it shares with the other members of its process.
     pub(crate) process: Arc<Process<Server>>,
+    /// On a node: the coordinator whose workers it shares, and whose clients it serves without a link.
+    pub(crate) local_coordinator: OnceLock<Arc<Server>>,
     addr: OnceLock<SocketAddr>,
     stopping: watch::Sender<bool>,
     failed: AtomicBool,
@@ -194,7 +191,7 @@ impl Server {
         commands: &'static [Entry],
     ) -> Arc<Self> {
         let process = Arc::new(Process::new(false, false));
-        Self::in_process(process, role, config, store, Threads { workers, guests: 0 }, commands)
+        Self::in_process(process, role, config, store, workers, commands)
     }
 
     /// Creates one of the members of a process.
@@ -203,10 +200,10 @@ impl Server {
         role: Role,
         config: Config,
         store: Option<Arc<Store>>,
-        Threads { workers, guests }: Threads,
+        workers: usize,
         commands: &'static [Entry],
     ) -> Arc<Self> {
-        let stats = Stats::new(workers + guests, commands);
+        let stats = Stats::new(workers, commands);
         stats.set_tracking(config.is_yes(Setting::LatencyTracking));
         store.iter().for_each(|store| store.allow_compression(|| crate::stats::now_us() / 1000));
         let events = store.as_ref().map(|store| store.events.clone());
@@ -229,7 +226,7 @@ impl Server {
             startup_bytes: store.as_ref().map_or(0, |store| store.budget.used() as u64),
             store,
             commands,
-            clients: Clients::default(),
+            clients: Clients::with_ids(process.last_client_id.clone()),
             users: auth::user::Users::new(commands),
             denials: Default::default(),
             transactions: Default::default(),
@@ -263,6 +260,7 @@ impl Server {
             default_maxmemory: OnceLock::new(),
             process,
             cluster: OnceLock::new(),
+            local_coordinator: OnceLock::new(),
             addr: OnceLock::new(),
             stopping: watch::Sender::new(false),
             failed: AtomicBool::new(false),
@@ -336,7 +334,7 @@ impl Server {
 
     /// Moves every connection to the next worker (`DEBUG MOVE-CLIENTS`).
     pub(crate) fn move_clients(&self) {
-        self.in_use.store(self.workers, Relaxed);
+        self.for_each_local(|member| member.in_use.store(self.workers, Relaxed));
         for client in self.clients.all() {
             if let Some(worker) = client.assignment.worker() {
                 client.ask_to_move((worker + 1) % self.workers);

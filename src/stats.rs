@@ -178,6 +178,8 @@ pub struct Stats {
     commands: &'static [Entry],
     /// Two for each worker: the first half counts requests, and the second half the calls of scripts.
     workers: Vec<Arc<WorkerStats>>,
+    /// The requests of a coordinator's clients that its local nodes execute. Each is counted once, for both members.
+    shared: OnceLock<Vec<Arc<WorkerStats>>>,
     /// Nanoseconds spent in the periodic removal of expired keys.
     pub(crate) expire_cycle_ns: AtomicU64,
     /// Number of accepted connections.
@@ -197,6 +199,7 @@ impl Stats {
         Stats {
             commands,
             workers: (0..2 * workers).map(|_| Arc::new(WorkerStats::new(count))).collect(),
+            shared: OnceLock::new(),
             expire_cycle_ns: AtomicU64::new(0),
             connections: AtomicU64::new(0),
             rejected_connections: AtomicU64::new(0),
@@ -215,6 +218,28 @@ impl Stats {
         &self.of_scripts()[worker]
     }
 
+    fn all(&self) -> impl Iterator<Item = &Arc<WorkerStats>> {
+        self.workers.iter().chain(self.shared.get().into_iter().flatten())
+    }
+
+    /// Creates the counters that a coordinator shares with its local nodes.
+    pub(crate) fn share_with<'a>(&self, nodes: impl Iterator<Item = &'a Stats>) {
+        let new = || {
+            self.of_scripts()
+                .iter()
+                .map(|_| Arc::new(WorkerStats::new(self.commands.len())))
+                .collect()
+        };
+        self.shared
+            .get_or_init(|| nodes.flat_map(|node| node.shared.get_or_init(new)).cloned().collect());
+        self.set_tracking(self.workers[0].tracking.load(Relaxed));
+    }
+
+    /// Returns the counters of a node's worker for the clients of the local coordinator.
+    pub(crate) fn shared(&self, worker: usize) -> &Arc<WorkerStats> {
+        &self.shared.get().unwrap_or(&self.workers)[worker]
+    }
+
     fn of_scripts(&self) -> &[Arc<WorkerStats>] {
         &self.workers[self.workers.len() / 2..]
     }
@@ -222,7 +247,7 @@ impl Stats {
     /// Returns a view of the workers' counters and their rates that includes the calls of scripts at `nodes`. A
     /// coordinator counts each request that it forwards, but does not see these calls.
     pub(crate) fn with_script_calls<'a>(&self, nodes: impl Iterator<Item = &'a Stats>) -> Stats {
-        let mut workers = self.workers.clone();
+        let mut workers: Vec<_> = self.all().cloned().collect();
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for node in nodes {
             workers.extend_from_slice(node.of_scripts());
@@ -237,17 +262,17 @@ impl Stats {
 
     /// Returns the sum of a counter over all workers.
     pub(crate) fn sum(&self, counter: fn(&WorkerStats) -> &AtomicU64) -> u64 {
-        self.workers.iter().map(|worker| counter(worker).load(Relaxed)).sum()
+        self.all().map(|worker| counter(worker).load(Relaxed)).sum()
     }
 
     /// Sets whether the latency of each command is recorded (`latency-tracking`).
     pub fn set_tracking(&self, on: bool) {
-        self.workers.iter().for_each(|worker| worker.tracking.store(on, Relaxed));
+        self.all().for_each(|worker| worker.tracking.store(on, Relaxed));
     }
 
     /// Returns how often workers have slept before they polled for input.
     pub fn delayed_polls(&self) -> u64 {
-        self.workers.iter().map(|worker| worker.delayed_polls.load(Relaxed)).sum()
+        self.all().map(|worker| worker.delayed_polls.load(Relaxed)).sum()
     }
 
     /// Returns the number of executed commands, and the bytes read and written.
@@ -259,9 +284,8 @@ impl Stats {
     pub fn scripts_ns(&self) -> u64 {
         let is_script = |spec: &Spec| spec.group == Group::Scripting && spec.lock == Lock::All;
         let scripts = self.commands.iter().filter(|entry| is_script(entry.spec));
-        let each = scripts.flat_map(|entry| {
-            self.workers.iter().map(|worker| &worker.by_command[usize::from(entry.id)])
-        });
+        let each = scripts
+            .flat_map(|entry| self.all().map(|worker| &worker.by_command[usize::from(entry.id)]));
         each.map(|stats| stats.ns.load(Relaxed)).sum()
     }
 
@@ -305,7 +329,7 @@ impl Stats {
 
     /// Restarts the countdown to the next command whose latency is counted by key prefix.
     pub fn rearm(&self) {
-        self.workers.iter().for_each(|worker| worker.sample_after(1));
+        self.all().for_each(|worker| worker.sample_after(1));
     }
 
     /// Resets the latencies by key prefix.
@@ -323,14 +347,14 @@ impl Stats {
 
     /// Returns the latencies of all commands together.
     pub fn latency(&self) -> Snapshot {
-        let all = self.workers.iter().flat_map(|worker| &worker.by_command);
+        let all = self.all().flat_map(|worker| &worker.by_command);
         Snapshot::of(all.filter_map(|stats| stats.latency.get()).map(Box::as_ref))
     }
 
     /// Returns the commands that were called or rejected.
     pub fn commands(&self) -> Vec<CommandTotals> {
         let all = self.commands.iter().map(|found| {
-            let each = || self.workers.iter().map(|worker| &worker.by_command[found.id as usize]);
+            let each = || self.all().map(|worker| &worker.by_command[found.id as usize]);
             let sum = |counter: fn(&CommandStats) -> &AtomicU64| {
                 each().map(|stats| counter(stats).load(Relaxed)).sum()
             };
@@ -351,7 +375,7 @@ impl Stats {
     /// Returns the number of error replies by code.
     pub fn errors(&self) -> BTreeMap<String, u64> {
         let mut sum = BTreeMap::new();
-        for worker in &self.workers {
+        for worker in self.all() {
             let errors = worker.errors.lock().unwrap_or_else(PoisonError::into_inner);
             for (code, count) in errors.iter() {
                 *sum.entry(code.clone()).or_default() += count;
@@ -362,7 +386,7 @@ impl Stats {
 
     /// Resets everything to zero (`CONFIG RESETSTAT`).
     pub fn reset(&self) {
-        self.workers.iter().for_each(|worker| worker.reset());
+        self.all().for_each(|worker| worker.reset());
         self.expire_cycle_ns.store(0, Relaxed);
         self.connections.store(0, Relaxed);
         self.rejected_connections.store(0, Relaxed);

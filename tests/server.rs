@@ -11,6 +11,7 @@ mod machines;
 mod prometheus;
 mod recipe;
 mod reports;
+mod requests;
 mod sentinel;
 mod sizes;
 mod soak;

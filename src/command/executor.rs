@@ -32,12 +32,16 @@ impl Actor {
     #[inline(always)]
     pub(crate) fn of(session: &Session, spec: &Spec) -> Self {
         let caching = session.caching.as_ref();
-        // A later command of a transaction may be CLIENT TRACKING.
-        let may_track = caching.is_some() || session.in_exec;
+
         Actor {
             db: session.db(),
             is_quiet: session.is_quiet,
-            writer: if may_track { session.client.id } else { 0 },
+            writer: match caching {
+                Some(caching) => caching.follower.client.id,
+                // A later command of a transaction may be CLIENT TRACKING.
+                None if session.in_exec => session.client.id,
+                None => 0,
+            },
             reader: caching.and_then(|caching| caching.reader(spec)),
         }
     }

@@ -98,7 +98,7 @@ pub(super) fn db(arg: &[u8]) -> Result<u8, Error> {
 
 /// Returns whether the client may use only the first database, as in Redis Cluster.
 pub(super) fn has_one_db(cx: &Context<'_, '_>) -> bool {
-    cx.server.member().is_some() && !cx.session.is_internal()
+    cx.server.member().is_some() && !cx.session.is_routed()
 }
 
 /// Parses a floating-point number like Redis, which uses `strtold` with some checks.

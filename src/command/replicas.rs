@@ -7,6 +7,7 @@ use crate::cluster::now_ms;
 use crate::config::Setting;
 use crate::inspect::replication::{Pairing, is_standby};
 use crate::resp::{Args, Error, Reply};
+use crate::state::Exposure;
 use crate::state::Server;
 use std::time::Duration;
 
@@ -116,7 +117,7 @@ pub(super) fn protected(
         4 if args.is(3, "SYNC") => {
             cx.server.replication.demand_sync();
             // A failed log would close a link that other clients share.
-            cx.session.needs_sync = has_log;
+            cx.session.exposure.bits |= if has_log { Exposure::DURABLE } else { 0 };
             false
         }
         4 if args.is(3, "LOG") => has_log,

@@ -32,7 +32,7 @@ impl SlotScan {
     /// # Errors
     /// The client is not a coordinator of this node's cluster, or the node does not serve the slot of the cursor.
     pub(super) fn new(cx: &Context<'_, '_>, cursor: u64) -> Result<Self, Error> {
-        let cluster = cx.server.member().filter(|_| cx.session.is_internal()).ok_or(NO_MEMBER)?;
+        let cluster = cx.server.member().filter(|_| cx.session.is_routed()).ok_or(NO_MEMBER)?;
         let (fences, store) = cluster.fences.as_ref().zip(cx.keyspace.store()).ok_or(NO_MEMBER)?;
         let (fence, slot) = (fences.current(), SlotCursor::slot_of(cursor));
         if !fence.slots().has(slot) {

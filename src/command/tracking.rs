@@ -123,6 +123,19 @@ pub(super) fn tracking(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
+    if let Some(coordinator) = cx.server.local_coordinator.get()
+        && cx.session.is_link()
+        && args.len() == 5
+        && args.is(3, "REDIRECT")
+    {
+        // This node notifies a client of its local coordinator itself. The link only reads and writes in its name.
+        let caching = |follower| {
+            Box::new(Caching { follower, mode: CachingMode::All, is_given: false, links: None })
+        };
+        cx.session.caching = coordinator.tracking.get(int(args.at(4))? as u64).map(caching);
+        reply.ok();
+        return Ok(());
+    }
     let options = Options::parse(cx, args)?;
     if args.is(2, "OFF") {
         cx.session.stop_tracking(cx.server);
@@ -145,6 +158,7 @@ pub(super) fn tracking(
             prefixes,
             takes_pushes: cx.session.is_link(),
             is_broken: AtomicBool::new(false),
+            knows_nothing: cx.server.store.is_none().then(AtomicBool::default),
         };
         let mode = match () {
             () if options.opt_in => CachingMode::OptIn,

@@ -93,7 +93,7 @@ table! {
     TcpBacklog: row("Network", ("tcp-backlog", "NUMBER"), (Kind::Number { min: 1, max: 65_535 }, "511"), (Scope::Server, Access::Start),
         "Maximum number of connections that wait to be accepted"),
     Workers: common(row("Network", ("workers", "NUMBER"), (Kind::Number { min: 0, max: 256 }, "0"), (Scope::Server, Access::Start),
-        "Maximum number of worker threads\nA server uses as few of them as the load needs. Default: one for each core; with `up` one for each server.")),
+        "Maximum number of worker threads\nA server uses as few of them as the load needs. Default: one for each core; with `up --fixed` one for each server.")),
     WorkersMin: row("Network", ("workers-min", "NUMBER"), (Kind::Number { min: 1, max: 256 }, "1"), (Scope::Server, Access::Start),
         "Number of worker threads that are always used\nAt most `workers`. With more than one, a burst need not wait for connections to spread, but each request takes more CPU time."),
     PollIntervalUs: row("Network", ("poll-interval-us", "NUMBER"), (Kind::Number { min: 0, max: 1000 }, "150"), (Scope::Server, Access::RunTime),

@@ -2,7 +2,7 @@
 //! state for their client, or ask other coordinators.
 
 mod atomic;
-mod blocking;
+pub(super) mod blocking;
 mod exec;
 mod export;
 mod killing;
@@ -31,6 +31,7 @@ use super::router::waiting::Request;
 use super::transaction::queue;
 use crate::cluster::slot_of;
 use crate::command::{Context, Found, Group, Merge, Route, Runs, flag, queued, script_named};
+use crate::config::{Setting, SyncPolicy};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Replies, Service, Usage};
 use crate::stats::Timestamp;
@@ -101,7 +102,7 @@ impl Coordinator {
         args: Args<'_>,
         route_key: u64,
     ) -> Outcome {
-        let class = Self::class_of(call, found, args);
+        let class = self.class_of(call, found, args);
         if !Self::is_in_turn(call, class) {
             return Outcome::Wait;
         }
@@ -175,13 +176,27 @@ impl Coordinator {
     /// Returns the class of the links for a request. A client that has just received large replies is expected to get
     /// more of them, but not in reply to CONFIG SET and the like.
     #[inline]
-    fn class_of(call: &Call<'_>, found: Found, args: Args<'_>) -> Class {
+    fn class_of(&self, call: &Call<'_>, found: Found, args: Args<'_>) -> Class {
         let are_large = call.replies.borrow().recent() >= LARGE_BYTES_MIN;
         let is_large = are_large
             && (found.row.has(flag::READONLY) || found.row.route == Route::OneSlot)
             && !found.row.is_reply_short(args);
         let bytes = if is_large { LARGE_BYTES_MIN } else { args.buffer_len() };
-        Class::of_all(bytes, std::iter::once(found))
+        match Class::of_all(bytes, std::iter::once(found)) {
+            Class::Fast if found.row.is_plain_read() && self.reads_apart(call) => Class::Reads,
+            class => class,
+        }
+    }
+
+    /// Returns whether a read takes the links for reads. A batch with writes would have to wait at each change of links.
+    #[inline]
+    fn reads_apart(&self, call: &Call<'_>) -> bool {
+        let (config, session) = (&call.server.config, &*call.session);
+        if call.replies.borrow().waiting() > 0 {
+            return session.link_class == Class::Reads;
+        }
+        let syncs = || config.choice_of::<SyncPolicy>(Setting::Appendfsync) == SyncPolicy::Always;
+        session.in_flight.only_reads && (self.router.has_pairs() || syncs())
     }
 
     /// Returns whether a request may use links of this class now. Waiting costs little: while a large reply is
@@ -380,7 +395,7 @@ impl Coordinator {
 
     /// Executes a request that may concern several nodes.
     fn distribute(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
-        let class = Self::class_of(call, found, args);
+        let class = self.class_of(call, found, args);
         let names_scripts = found.row.route == Route::LocalAndNodes(Merge::Known);
         if !Self::is_in_turn(call, class) || names_scripts && self.learn(call, args.from(2)) {
             return Outcome::Wait;

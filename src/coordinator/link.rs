@@ -298,7 +298,7 @@ impl Link {
     /// Returns whether changes may have been missed that occurred before this connection started to report them.
     fn was_missed(&self) -> bool {
         let broadcasts = self.wire.tracker.as_ref().is_some_and(|tracker| tracker.broadcasts);
-        broadcasts && (self.is_late || self.attempts.get() > 1)
+        broadcasts && self.control.local().is_none() && (self.is_late || self.attempts.get() > 1)
     }
 
     /// Returns its name among the links of this coordinator to the node.
@@ -322,7 +322,11 @@ impl Link {
             link: &self.name(),
             purpose: if self.wire.tracker.is_some() { Purpose::Dedicated } else { Purpose::Shared },
             unconfirmed_max: self.control.unconfirmed_max(),
-            tracking: self.wire.tracker.as_ref().map(|tracker| tracker.request()),
+            tracking: self
+                .wire
+                .tracker
+                .as_ref()
+                .map(|tracker| tracker.request(self.control.local().is_some())),
         };
         let epoch = || self.wire.queue.borrow_mut().begin(self.epoch.get());
         let connected =

@@ -3,6 +3,7 @@
 
 mod colocation;
 pub(super) mod lane;
+pub(super) mod placement;
 mod planner;
 pub(super) mod publishing;
 pub(super) mod returned;
@@ -255,6 +256,7 @@ impl Router {
         let stats = self.server.stats.worker(self.worker).clone();
         let control = |id, addr: &str| self.controls.of(id, addr, &self.settings, &self.server);
         let tracker = self.tracker.as_ref();
+        tracker.inspect(|tracker| tracker.follow_local_nodes(&self.server, &table));
         self.routes.borrow_mut().adopt(table.clone(), tracker, control, |control, proto, class| {
             let (tracker, unsent) = (tracker.cloned(), self.unsent.clone());
             Link::new(control.clone(), (proto, class), stats.clone(), self.worker, tracker, unsent)

@@ -13,6 +13,7 @@ use crate::cluster::{now_ms, slot_of};
 use crate::command::{
     Actor, Context, Found, Group, Waits, all, entry_after, flag, group_name, settle,
 };
+use crate::coordinator::{Coordinator, Resumed};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Client, Outcome, Replies, Server, Session, sleep};
 use crate::state::colocation;
@@ -84,6 +85,10 @@ fn retry(cx: &mut Context<'_, '_>, blocked: &Request, args: Args<'_>) -> Option<
         blocked.client.note_served();
         return Some(error_reply(&error, proto));
     }
+    blocked
+        .reader
+        .and_then(|_| cx.server.tracking.get(blocked.client.id))
+        .inspect(|it| it.note_request());
     let is_quiet = blocked.client.mode().1 || blocked.ticket.is_quiet;
     let actor = Actor { db: cx.keyspace.db, is_quiet, writer: 0, reader: blocked.reader };
     let mut reply = match attempt(cx, actor, (found, args, proto)) {
@@ -239,7 +244,7 @@ impl Node {
         if let Some(member) = &self.member {
             member.forget_link(call.session.client.id);
         }
-        server.block(&blocked.client, &blocked.ticket);
+        server.home_of(call.session).block(&blocked.client, &blocked.ticket);
         let held = args.payload_len() + Waits::KEY_BYTES * positions.len();
         let waiting = Waiting {
             store: self.store.clone(),
@@ -250,11 +255,12 @@ impl Node {
             positions,
             db,
             stand_in: OnceCell::new(),
-            is_internal: call.session.is_internal(),
-            recipient: Recipient::Client(
-                Rc::downgrade(call.replies),
-                call.replies.borrow_mut().reserve(held, false),
-            ),
+            is_internal: call.session.is_routed(),
+            recipient: Recipient::Client {
+                replies: Rc::downgrade(call.replies),
+                place: call.replies.borrow_mut().reserve(held, false),
+                coordinator: self.coordinator.clone(),
+            },
             ends_at: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             first_ns: Timestamp::now().ns_since(call.started),
         };
@@ -382,8 +388,9 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
 
 /// Who gets the reply to a blocked request.
 enum Recipient {
-    /// The replies of a connection, unless it is closed, and the place among them.
-    Client(Weak<RefCell<Replies>>, u64),
+    /// The replies of a connection, unless it is closed, and the place among them. The connection may belong to the local
+    /// coordinator, which takes the request back if its keys move.
+    Client { replies: Weak<RefCell<Replies>>, place: u64, coordinator: Option<Rc<Coordinator>> },
     /// The coordinator that has delegated it under this id.
     Coordinator(u64),
 }
@@ -411,7 +418,7 @@ struct Waiting {
 impl Waiting {
     async fn finish(&self) {
         let Request { client, ticket, proto, .. } = &*self.blocked;
-        let mut pauses = false;
+        let (mut pauses, mut is_returned) = (false, false);
         let ended = loop {
             tokio::select! {
                 biased;
@@ -422,9 +429,10 @@ impl Waiting {
                 }
                 () = async { Box::pin(sleep(PAUSE)).await }, if pauses => {}
             }
-            self.try_again();
+            is_returned |= !self.try_again();
             pauses = ticket.take_call();
         };
+        is_returned &= matches!(ended, Ended::Left);
         let is_served = matches!(ended, Ended::Served(_));
         let mut output = Output::default();
         let reply = &mut Reply::new(&mut output, *proto);
@@ -432,7 +440,7 @@ impl Waiting {
             Ended::Served(served) => output = served,
             Ended::TimedOut | Ended::Unblocked { with_error: false } => reply.null_array(),
             Ended::Unblocked { with_error: true } => reply.error(&Error::UNBLOCKED),
-            Ended::Left if ticket.lease.is_none() => client.close_unanswered(),
+            Ended::Left if ticket.lease.is_none() && !is_returned => client.close_unanswered(),
             Ended::Left | Ended::TryAgain => {}
         }
         // Whoever serves a request removes it from the queue of that key.
@@ -444,7 +452,24 @@ impl Waiting {
             self.pass_on();
         }
         match &self.recipient {
-            Recipient::Client(replies, place) => {
+            Recipient::Client { replies, place, coordinator: Some(coordinator) } if is_returned => {
+                client.wait_with(None);
+                if let Some(replies) = replies.upgrade() {
+                    let (found, request) =
+                        (command_of(&self.blocked), self.blocked.request.clone());
+                    replies.borrow_mut().is_handed_back = true;
+                    coordinator.resume(Resumed {
+                        found,
+                        request,
+                        db: self.db,
+                        client: client.clone(),
+                        replies,
+                        place: *place,
+                        ends_at: self.ends_at,
+                    });
+                }
+            }
+            Recipient::Client { replies, place, .. } => {
                 client.wait_with(None);
                 self.count(output.front());
                 if let Some(replies) = replies.upgrade() {
@@ -510,13 +535,13 @@ impl Waiting {
     }
 
     /// Locks all keys of the request, and serves it and those that compete with it. If the node does not serve the keys any
-    /// more, the reply is the error for that, such as MOVED; a delegated request goes back to its coordinator.
-    fn try_again(&self) {
+    /// more, the reply is the error for that, such as MOVED; that of a coordinator's client goes back there, and the result is false.
+    fn try_again(&self) -> bool {
         let Request { client, ticket, request, proto, .. } = &*self.blocked;
         let (found, args) = (command_of(&self.blocked), request.args());
         if found.row.keys.positions(args).any(|at| colocation::is_frozen(args.at(at))) {
             // All requests are called after the change.
-            return;
+            return true;
         }
         let now = self.server.wall.ms(Timestamp::now());
         let mut session = Session::new(client.clone(), &self.server);
@@ -528,16 +553,18 @@ impl Waiting {
             && let Err(error) = member.admit(&mut guard, &session, found, args)
         {
             match self.recipient {
-                Recipient::Client(..) => _ = ticket.serve(|| Some(error_reply(&error, *proto))),
-                Recipient::Coordinator(_) => ticket.leave(),
+                Recipient::Client { coordinator: None, .. } => {
+                    _ = ticket.serve(|| Some(error_reply(&error, *proto)))
+                }
+                _ => ticket.leave(),
             }
             self.leave_queues();
-            return;
+            return matches!(self.recipient, Recipient::Client { coordinator: None, .. });
         }
         let keys = found.row.keys.positions(args).map(|at| args.at(at));
         let mut keyspace = self.store.lock_keys(self.db, now, keys);
         if !self.is_in_turn() {
-            return;
+            return true;
         }
         ticket.take_deferral();
         let mut cx = Context::new(&self.server, &mut session, &mut keyspace);
@@ -555,6 +582,7 @@ impl Waiting {
         }
         finish(&mut cx);
         self.end_turn();
+        true
     }
 }
 

@@ -142,12 +142,20 @@ impl Member {
                 self.check_keyless(session, found)?;
                 uses_channels |= self.check_channels(guard, session, found, args)?;
             }
+            let has_all = session.is_routed()
+                && !session.is_import()
+                && !found.row.keys.is_none()
+                && guard.entered.get_or_insert_with(|| fences.enter(self.worker)).serves_all();
+            if has_all {
+                first = Some(0);
+                continue;
+            }
             for at in found.row.keys.positions(args) {
                 let slot = slot_of(args.at(at));
                 if first == Some(slot) {
                     continue;
                 }
-                if first.is_some() && !session.is_internal() {
+                if first.is_some() && !session.is_routed() {
                     return Err(Error::CROSS_SLOT);
                 }
                 first = Some(slot);
@@ -183,13 +191,13 @@ impl Member {
         if found.row.flags & (flag::WRITE | flag::READONLY) != 0 && self.cluster.stop.is_sealed() {
             return Err(Error::CLUSTER_DOWN);
         }
-        if found.row.lists_keys() && !session.is_internal() {
+        if found.row.lists_keys() && !session.is_routed() {
             self.server.metadata.note_aware_client(now_ms());
         }
         let is_flush = found.row.has(flag::WRITE) && found.row.lock.is_whole();
         let is_of_all_keys = is_flush || found.row.has(flag::READONLY);
         let Some(fences) =
-            self.cluster.fences.as_ref().filter(|_| is_of_all_keys && session.is_internal())
+            self.cluster.fences.as_ref().filter(|_| is_of_all_keys && session.is_routed())
         else {
             return Ok(());
         };
@@ -198,7 +206,8 @@ impl Member {
             return Err(self.no_lease());
         }
         match self.cluster.announced(session.client.id) {
-            _ if !is_flush => Ok(()),
+            _ if session.is_local() && fence.has_all() => Ok(()),
+            _ if !is_flush && !session.is_local() => Ok(()),
             Some(epoch) if epoch >= fence.epoch() => Ok(()),
             _ => Err(Error::new("TRYAGAIN The slot table has just changed; nothing was executed")),
         }
@@ -218,11 +227,11 @@ impl Member {
         args: Args<'_>,
     ) -> Result<bool, Error> {
         let publishes = found.row.has(flag::PUBSUB | flag::MAY_REPLICATE);
-        let is_concerned = if !session.is_internal() && found.row.spec.routing_keys().is_none() {
+        let is_concerned = if !session.is_routed() && found.row.spec.routing_keys().is_none() {
             // The relay passes on messages for channels of other nodes.
             publishes && self.cluster.has_slot(slot_of(args.at(1)))
         } else {
-            publishes || found.row.route == Route::Subscribe && !session.is_internal()
+            publishes || found.row.route == Route::Subscribe && !session.is_routed()
         };
         let Some(fences) = self.cluster.fences.as_ref().filter(|_| is_concerned) else {
             return Ok(false);
@@ -252,7 +261,7 @@ impl Member {
     ) -> Result<(), Refusal> {
         let enter = || {
             let entered = fences.enter(self.worker);
-            if !session.is_internal() {
+            if !session.is_routed() {
                 self.server.metadata.note_aware_client(entered.now_ms());
             }
             entered
@@ -276,7 +285,7 @@ impl Member {
     /// request.
     #[cold]
     fn refusal(&self, session: &Session, slot: u16, why: Refusal) -> Error {
-        match (why, session.is_internal()) {
+        match (why, session.is_routed()) {
             (Refusal::NoLease, true) => return self.no_lease(),
             (Refusal::NoLease, false) => return Error::CLUSTER_DOWN,
             (Refusal::NotMine(_), true) => return slot_is_moving(slot),

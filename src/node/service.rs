@@ -1,21 +1,21 @@
 //! The path of a batch of requests through a node.
 
-use super::admission::{self, Admitted, Obstacle};
 use super::member::LeaseGuard;
-use super::{Node, intake, locked, prefetch, transaction};
-use crate::command::{Found, Group, flag, queued};
+use super::{Node, blocking, intake, locked, prefetch, transaction};
+use crate::command::{Context, Found, Group, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, ErrorCode, Reply};
 use crate::server::replicas;
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
+use crate::stats::Event;
 use crate::store::{Keyspace, LockSet, Policy};
 
 /// State that is shared by the requests of a batch.
 pub struct Held<'a> {
     /// The locked shards of the batch. Requests that need other shards unlock these first.
-    keyspace: Keyspace<'a>,
+    pub(super) keyspace: Keyspace<'a>,
     /// Whether other workers compete for these locks.
     is_shared: bool,
-    guard: LeaseGuard<'a>,
+    pub(super) guard: LeaseGuard<'a>,
 }
 
 impl Service for Node {
@@ -103,7 +103,8 @@ impl Service for Node {
         call: &mut Call<'_>,
         queue: Queue,
     ) -> Outcome {
-        if let Some(member) = &self.member
+        // A local coordinator has asked the fence already.
+        if let Some(member) = self.member.as_ref().filter(|_| !call.session.is_local())
             && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
         {
             return call.reject_request(error);
@@ -133,12 +134,12 @@ impl Service for Node {
         // A coordinator reads only the reply to EXEC. If a command were refused here, that reply would not contain the
         // reason.
         if let Some(member) = &self.member
-            && !call.session.is_internal()
+            && !call.session.is_routed()
         {
             member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
         }
         if found.row.has(flag::WRITE) && !call.session.is_coordinator() {
-            call.server.check_writable()?;
+            self.server.check_writable()?;
         }
         if !found.row.has(flag::DENYOOM) {
             return Ok(());
@@ -184,13 +185,14 @@ impl Node {
     #[inline(always)]
     fn execute_admitted<'a>(
         &'a self,
-        Held { keyspace, is_shared, guard }: &mut Held<'a>,
+        held: &mut Held<'a>,
         call: &mut Call<'_>,
         found: Found,
         args: &Args<'_>,
         route_key: u64,
     ) -> Outcome {
         if let Some(member) = &self.member {
+            let Held { keyspace, guard, .. } = held;
             let admitted = if found.is_single_key {
                 member.admit_slot(guard, call.session, self.store.slot(route_key, args.at(1)))
             } else {
@@ -222,9 +224,22 @@ impl Node {
                 return call.reject_request(error);
             }
         }
+        self.execute_here(held, call, found, args, route_key)
+    }
+
+    /// Executes a request that the fence has admitted.
+    #[inline(always)]
+    pub(super) fn execute_here<'a>(
+        &'a self,
+        Held { keyspace, is_shared, .. }: &mut Held<'a>,
+        call: &mut Call<'_>,
+        found: Found,
+        args: &Args<'_>,
+        route_key: u64,
+    ) -> Outcome {
         let (server, now) = (call.server, call.now);
         if (found.row.run.walk.is_some() || found.row.run.wait.is_some())
-            && let Err(error) = admission::check_write(server, call.session, found)
+            && let Err(error) = check_write(call, found)
         {
             return call.reject_request(error);
         }
@@ -242,24 +257,25 @@ impl Node {
             Ok(is_held) => is_held,
             Err(error) => return call.reject_request(error),
         };
-        let room = |keyspace: &mut Keyspace<'a>| self.make_room(keyspace, request, db, now);
         let outcome = 'done: {
-            let admitted =
-                match admission::admit((server, call.session), keyspace, (found, *args), room) {
-                    Ok(admitted) => admitted,
-                    Err(Obstacle::Unwritable(error)) => break 'done call.reject_request(error),
-                    Err(Obstacle::NoRoom(error)) => {
-                        call.refuse(error);
-                        break 'done Outcome::Refused;
-                    }
-                    Err(Obstacle::Locks(admitted)) => {
-                        match locked::postpone(&self.server, call, found, *args) {
-                            Some(outcome) => break 'done outcome,
-                            None => admitted,
-                        }
-                    }
-                };
-            run(call, keyspace, found, admitted)
+            if let Err(error) = check_write(call, found) {
+                break 'done call.reject_request(error);
+            }
+            if found.row.has(flag::DENYOOM)
+                && !keyspace.has_room(stored_bytes(found.row, *args))
+                && let Err(error) = server
+                    .timed(Event::EvictionCycle, || self.make_room(keyspace, request, db, now))
+            {
+                call.refuse(error);
+                break 'done Outcome::Refused;
+            }
+            // Last, since the shards must stay locked from here on.
+            if server.ledger.is_in_use()
+                && let Some(outcome) = locked::postpone(&self.server, call, found, *args)
+            {
+                break 'done outcome;
+            }
+            run(call, keyspace, found, *args)
         };
         if *is_shared || !is_held {
             keyspace.release();
@@ -268,18 +284,27 @@ impl Node {
     }
 }
 
+/// Refuses a write that the node could not keep.
+#[inline(always)]
+fn check_write(call: &Call<'_>, found: Found) -> Result<(), Error> {
+    if !found.row.has(flag::WRITE) {
+        return Ok(());
+    }
+    match call.server.check_writable() {
+        Err(error) if !call.session.is_import() || error.kind() == ErrorCode::Misconf => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Runs a request, and replies if it fails.
 #[inline(always)]
-fn run(
-    call: &mut Call<'_>,
-    keyspace: &mut Keyspace<'_>,
-    found: Found,
-    admitted: Admitted<'_>,
-) -> Outcome {
+fn run(call: &mut Call<'_>, keyspace: &mut Keyspace<'_>, found: Found, args: Args<'_>) -> Outcome {
     let (server, session) = (call.server, &mut *call.session);
     let mut replies = call.replies.borrow_mut();
     let reply = &mut Reply::new(replies.writer(), session.proto());
-    let result = admission::run((server, session), keyspace, admitted, reply);
+    let mut cx = Context::new(server, session, keyspace);
+    let result = cx.execute(found, args, reply);
+    blocking::finish(&mut cx);
     drop(replies);
     let Err(error) = result else { return Outcome::Done { failed: false } };
     if std::mem::take(&mut call.session.repeats_script) {

@@ -15,9 +15,10 @@ use crate::logging::{self, detail, say};
 use crate::metrics::Metrics;
 use crate::net::{in_process, reachable};
 use crate::node::Node;
-use crate::node::direct::{Direct, OwnNodes};
+use crate::node::local::Local;
+use crate::server::Workers;
 use crate::server::{self, Listeners, Role, Running, Server};
-use crate::state::{NODE_CLIENTS_MIN, Process, Threads};
+use crate::state::{NODE_CLIENTS_MIN, Process};
 use crate::stats::process::usable_memory;
 use crate::store::{Policy, Store};
 use anyhow::{Error, Result, anyhow, bail};
@@ -61,7 +62,8 @@ pub(super) struct Starter<'a> {
     started: Vec<Running>,
     /// One for each member that has started, if they belong to a cluster.
     memberships: Vec<Membership>,
-    own_nodes: Arc<OwnNodes>,
+    /// The workers that all members share, unless the coordinator has a fixed list.
+    workers: Option<Arc<Workers>>,
     /// The nodes of `up --fixed` have loaded their snapshots.
     is_restored: bool,
 }
@@ -80,7 +82,7 @@ impl<'a> Starter<'a> {
             process,
             started: Vec::new(),
             memberships: Vec::new(),
-            own_nodes: Arc::default(),
+            workers: None,
             is_restored: false,
         }
     }
@@ -95,7 +97,11 @@ impl<'a> Starter<'a> {
 
     /// Begins the heartbeats. This comes last, so that the coordinator finds its nodes listening.
     pub(super) fn join_cluster(mut self) -> Result<Vec<Running>> {
-        self.own_nodes.set(self.process.nodes()).ok();
+        self.process
+            .coordinator()
+            .iter()
+            .filter(|_| self.shares_workers())
+            .for_each(Server::adopt_nodes);
         let mut coordinator = None;
         for (membership, running) in self.memberships.into_iter().zip(&mut self.started) {
             let control = membership.begin(running, coordinator)?;
@@ -110,6 +116,19 @@ impl<'a> Starter<'a> {
 
     pub(super) fn into_restored_nodes(self) -> Vec<Running> {
         if self.is_restored { self.started } else { Vec::new() }
+    }
+
+    fn shares_workers(&self) -> bool {
+        self.plan.is_cluster && self.plan.preset.has_several_members()
+    }
+
+    fn workers_for(&mut self, member: &Arc<Server>) -> Result<Arc<Workers>> {
+        let workers = self.workers.take().map_or_else(|| Workers::start(member.workers), Ok)?;
+        self.workers = self.shares_workers().then(|| workers.clone());
+        if member.role == Role::Coordinator || !self.shares_workers() {
+            workers.set_lead(member);
+        }
+        Ok(workers)
     }
 
     /// Returns the parameters of one member.
@@ -130,7 +149,7 @@ impl<'a> Starter<'a> {
             config.set_number_of(Setting::Maxclients, clients);
         }
         let workers = match config.number_of(Setting::Workers) {
-            0 if self.plan.preset == Preset::Up => 1,
+            0 if self.plan.preset == Preset::Up && !self.shares_workers() => 1,
             0 => std::thread::available_parallelism().map_or(1, NonZero::get) as u64,
             given => given,
         };
@@ -179,17 +198,14 @@ impl<'a> Starter<'a> {
         config.set_number_of(Setting::Port, listeners.plain_port().into());
         config.set(Setting::Bind.param(), &listeners.hosts()).map_err(Error::msg)?;
         let workers = config.number_of(Setting::Workers) as usize;
-        // The coordinator of the process has as many workers.
-        let guests = if member.number > 0 && self.plan.is_cluster { workers } else { 0 };
-        let threads = Threads { workers, guests };
         let commands = crate::command::entries();
         let server =
-            Server::in_process(self.process.clone(), member.role, config, store, threads, commands);
+            Server::in_process(self.process.clone(), member.role, config, store, workers, commands);
         server.set_addr(listeners.addr);
         self.process.add(&server);
         load_users(&server, member.number == 0)?;
         let membership =
-            Membership::prepare(self.options, self.plan, self.stored, member, &server, threads)?;
+            Membership::prepare(self.options, self.plan, self.stored, member, &server)?;
         self.memberships.extend(membership);
         if member.number == 0 {
             uniform::read(&server, self.options)?;
@@ -235,8 +251,10 @@ impl<'a> Starter<'a> {
         }
         snapshots::open(&server, member)?;
         let (controls, shared) = (Arc::<Controls>::default(), server.clone());
-        let make = move |worker| Node::new(store.clone(), &controls, &shared, worker);
-        let mut running = server::start(server, listeners, make)?;
+        let mut running =
+            server::start_on(self.workers_for(&server)?, server, listeners, move |worker, _| {
+                Node::new(store.clone(), &controls, &shared, worker)
+            })?;
         serve_metrics(metrics, &mut running)?;
         tracing::info!(%addr, memory, policy, workers, "node started");
         self.started.push(running);
@@ -269,10 +287,13 @@ impl<'a> Starter<'a> {
             Some(cluster) => Coordinator::of_cluster(cluster, &controls, &shared, worker),
             None => Coordinator::new(table.clone(), &settings, &controls, &shared, worker),
         };
-        let mut running = if self.plan.is_cluster && self.plan.preset.has_several_members() {
-            let (shared, own) = (server.clone(), self.own_nodes.clone());
-            let make = move |worker| Direct::new(make(worker), shared.clone(), own.clone(), worker);
-            server::start(server, listeners, make)?
+        let mut running = if self.shares_workers() {
+            server::start_on(
+                self.workers_for(&server)?,
+                server,
+                listeners,
+                move |worker, nodes| Local::new(make(worker), nodes.clone(), worker),
+            )?
         } else {
             server::start(server, listeners, make)?
         };

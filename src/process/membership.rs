@@ -11,7 +11,6 @@ use crate::logging::detail;
 use crate::membership::{DataDir, Kind, Member, Settings};
 use crate::net::reachable;
 use crate::server::{Role, Running, Server};
-use crate::state::Threads;
 use anyhow::{Context, Result, bail};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,7 +34,6 @@ impl Membership {
         stored: &Stored,
         planned: &plan::Member,
         server: &Server,
-        threads: Threads,
     ) -> Result<Option<Self>> {
         let Some(key) = stored.key.clone() else { return Ok(None) };
         let addr = server.addr().context("the member does not listen")?;
@@ -64,7 +62,7 @@ impl Membership {
             is_new_cluster: stored.is_private,
             expected_nodes: if is_open { 0 } else { options.nodes.into() },
         })?;
-        let fences = (planned.role == Role::Node).then_some(threads.workers + threads.guests);
+        let fences = (planned.role == Role::Node).then_some(server.workers);
         let (cluster, orders) = ClusterHandle::new(member.id(), address, secret, fences);
         cluster.is_told_to_found.store(options.is_authority, Relaxed);
         server.cluster.get_or_init(|| cluster.clone());

@@ -5,7 +5,6 @@ use crate::config::{Config, Misuse, SavedPassword, Setting, join_address};
 use crate::coordinator::Controls;
 use crate::node::Node;
 use crate::server::{self, Listeners, Role, Running, Server};
-use crate::state::Threads;
 use crate::store::{Policy, Store};
 use anyhow::{Context, Result, anyhow, bail};
 use sha2::{Digest, Sha256};
@@ -44,9 +43,8 @@ pub(super) fn start(coordinator: &mut Running) -> Result<()> {
     };
     let store = Arc::new(Store::new(0, Policy::NoEviction));
     let (process, commands) = (main.process.clone(), crate::command::entries());
-    let threads = Threads { workers: 1, guests: 0 };
-    let server =
-        Server::in_process(process, Role::Node, config, Some(store.clone()), threads, commands);
+
+    let server = Server::in_process(process, Role::Node, config, Some(store.clone()), 1, commands);
     let users = format!("user default on {login} {RULES}\n");
     server.install_users(&users).map_err(|error| anyhow!("{}", error.text()))?;
     main.process.sentinel.get_or_init(|| Arc::downgrade(&server));

@@ -16,6 +16,7 @@ use crate::resp::{Args, Decoder, Error, Output, Proto, Reply};
 use crate::spec::{Route, flag};
 use crate::state::{Attend, Client, Session};
 use crate::store::Keyspace;
+use crate::store::Waits;
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -92,21 +93,19 @@ impl Attendant {
 }
 
 impl Attend for Attendant {
-    fn poll_clients(&self, running: &Client, is_busy: bool) {
+    fn poll_clients(&self, waits: &Waits, running: &Client, is_busy: bool) {
         let Some(server) = &self.server.upgrade() else { return };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let start = Instant::now();
         if state.next.is_some_and(|next| start < next) {
             return;
         }
-        if is_busy && let Some(store) = &server.store {
-            store.waits.reject_requests();
+        if is_busy {
+            waits.reject_requests();
         }
         // Returns whether a worker is blocked until the script has ended.
-        let is_blocked = |worker: usize| {
-            running.assignment.worker() == Some(worker)
-                || server.store.as_ref().is_some_and(|store| store.waits.blocks(worker))
-        };
+        let is_blocked =
+            |worker: usize| running.assignment.worker() == Some(worker) || waits.blocks(worker);
         while is_busy
             && state.visitors.len() < VISITORS_MAX
             && let Some(arrival) = self.newcomer(server, is_blocked)
@@ -121,11 +120,18 @@ impl Attend for Attendant {
             visitor.serve(server).is_err() || visitor.session.client.is_killed()
         };
         state.visitors.extract_if(.., leaves).for_each(|visitor| visitor.session.end(server));
+        let has_script =
+            server.store.as_ref().is_some_and(|store| std::ptr::eq(&store.waits, waits));
         for client in server.clients.all() {
             let is_left = client.assignment.worker().is_some_and(is_blocked);
             let is_asked = is_busy || client.connection_state.is_coordinator();
             let state = &client.connection_state;
-            if is_busy && state.is_coordinator() && state.is_holding() && client.id != running.id {
+            if is_busy
+                && has_script
+                && state.is_coordinator()
+                && state.is_holding()
+                && client.id != running.id
+            {
                 cut_off(&client, is_left);
             } else if is_left && is_asked && client.id != running.id {
                 // If the connection is closed, it will notice by itself.
@@ -137,9 +143,7 @@ impl Attend for Attendant {
 
     fn end(&self) {
         let Some(server) = &self.server.upgrade() else { return };
-        if let Some(store) = &server.store {
-            store.waits.admit_requests();
-        }
+
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         for visitor in std::mem::take(&mut *state).visitors {
             let Visitor { stream, mut session, input: rest, mut output, paused_until, .. } =
@@ -309,9 +313,12 @@ fn answer(
     let is_about_link = concerns_session(found);
     let is_open = found.row.flags & (flag::ALLOW_BUSY | flag::NO_AUTH) != 0;
     let is_allowed = is_open || (session.is_coordinator() && is_about_link);
+    let busy = server.busy_local_node();
+    let busy = busy.as_deref().unwrap_or(server);
     if !is_allowed {
-        return Err(with_node(server.scripts.running.busy(), session));
+        return Err(with_node(busy.scripts.running.busy(), session));
     }
+    let server = if found.row.group == Group::Scripting { busy } else { server };
     let keyspace = &mut Keyspace::nowhere(session.db(), server.now_us() / 1000);
     let reply = &mut Reply::new(output, session.proto());
     Context::new(server, session, keyspace).execute(found, args, reply)

@@ -16,6 +16,8 @@ use super::Server;
 use super::cores::Cores;
 use super::handle::WorkerHandle;
 use crate::config::Setting;
+use crate::state::Client;
+use crate::store::Store;
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -189,7 +191,7 @@ impl Balancer {
         let process_ns = spent.tv_sec as u64 * 1_000_000_000 + spent.tv_nsec as u64;
         let process = (process_ns - self.process_ns) as f64 / ns;
         self.process_ns = process_ns;
-        let waited_ns = server.store.as_ref().map_or(0, |store| store.waits.waited_ns());
+        let waited_ns = sum_of_nodes(server, |_, store| store.waits.waited_ns());
         let waited = (waited_ns - std::mem::replace(&mut self.waited_ns, waited_ns)) as f64 / ns;
         let in_use = server.workers_in_use();
         if in_use == 1 && process < HOT {
@@ -221,8 +223,7 @@ impl Balancer {
 
     /// Returns the time that scripts took in the last `ns` nanoseconds, in cores.
     fn scripts(&mut self, server: &Server, ns: f64) -> f64 {
-        // Those of a coordinator run on nodes.
-        let spent = if server.store.is_some() { server.stats.scripts_ns() } else { 0 };
+        let spent = sum_of_nodes(server, |node, _| node.stats.scripts_ns());
         let before = std::mem::replace(&mut self.scripts_ns, spent);
         spent.saturating_sub(before) as f64 / ns
     }
@@ -234,9 +235,25 @@ impl Balancer {
     }
 }
 
+/// Adds up a counter of the nodes that run on a member's workers.
+fn sum_of_nodes(server: &Server, counter: fn(&Server, &Store) -> u64) -> u64 {
+    let mut sum = 0;
+    server.for_each_local(|member| {
+        sum += member.store.as_ref().map_or(0, |store| counter(member, store))
+    });
+    sum
+}
+
+/// Returns the connections of all members on a member's workers.
+fn connections(server: &Server) -> Vec<Arc<Client>> {
+    let mut all = Vec::new();
+    server.for_each_local(|member| all.extend(member.clients.all()));
+    all
+}
+
 fn spread(server: &Server, from: usize, to: usize) {
     let now = server.now_us() / 1000;
-    let clients = server.clients.all();
+    let clients = connections(server);
     let busy: Vec<_> = clients
         .iter()
         .filter(|client| client.assignment.worker() == Some(from) && client.idle_ms(now) < BUSY_MS)
@@ -245,7 +262,7 @@ fn spread(server: &Server, from: usize, to: usize) {
         // A single one would cause the same load elsewhere.
         return;
     }
-    server.in_use.fetch_max(to + 1, Relaxed);
+    server.for_each_local(|member| _ = member.in_use.fetch_max(to + 1, Relaxed));
     let moved = busy.iter().step_by(2);
     tracing::debug!(
         from,
@@ -257,8 +274,8 @@ fn spread(server: &Server, from: usize, to: usize) {
 }
 
 fn gather(server: &Server, from: usize, to: usize) {
-    server.in_use.store(from, Relaxed);
-    let clients = server.clients.all();
+    server.for_each_local(|member| member.in_use.store(from, Relaxed));
+    let clients = connections(server);
     // Some were asked to move there, but are still blocked. The balancer would not see their load.
     let moved: Vec<_> = clients.iter().filter(|client| client.assignment.leads_to(from)).collect();
     tracing::debug!(

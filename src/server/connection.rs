@@ -20,7 +20,7 @@ use crate::config::Setting;
 use crate::net::Stream;
 use crate::resp::Decoder;
 use crate::stats::{Timestamp, WorkerStats};
-use holding::Held;
+use holding::Holds;
 use pause::Pause;
 use reading::{Source, Stall};
 use std::any::Any;
@@ -81,9 +81,8 @@ pub(super) struct Connection<S> {
     /// Data after the request that closed the connection is being read and dropped.
     discards: bool,
     ending: Option<Box<Ending>>,
-    /// Its output that waits for the node's standby or log, and what further output may reveal.
-    holds: Option<Box<Held>>,
-    exposure: u8,
+    /// Its output that waits for a standby or a log.
+    holds: Option<Box<Holds>>,
     /// The socket has not accepted all replies that may be sent.
     owed: bool,
     /// No input and no output is pending: the connection only has to read.
@@ -109,6 +108,9 @@ pub(super) struct Connection<S> {
 }
 
 impl<S: Service> Connection<S> {
+    /// Whether it belongs to a coordinator.
+    const FORWARDS: bool = matches!(S::USAGE, Usage::Forward);
+
     /// Creates a connection of a worker. `rest` is input that another worker has read but not executed, and `recent`
     /// the recent size of nodes' replies: see [`Replies::recent`].
     pub(super) fn new(
@@ -149,7 +151,7 @@ impl<S: Service> Connection<S> {
             discards: false,
             ending: None,
             holds: None,
-            exposure: 0,
+
             owed: false,
             interrupted: false,
             deferred_since: None,
@@ -180,9 +182,11 @@ impl<S: Service> Connection<S> {
                 if self.quiet && self.defers_messages(cx) {
                     return Poll::Pending;
                 }
-                let forwards =
-                    matches!(S::USAGE, Usage::Forward) && self.replies.borrow().are_sent();
+                let forwards = Self::FORWARDS && self.replies.borrow().are_sent();
                 let executed = self.execute();
+                if Self::FORWARDS {
+                    self.hold_early(cx.waker())?;
+                }
                 if self.begins_pause() {
                     continue;
                 }

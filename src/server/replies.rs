@@ -66,6 +66,8 @@ pub struct Replies {
     coalescer: Rc<Coalescer>,
     /// Requests of the connection wait for room, so replies are not held back.
     pub(super) starved: bool,
+    /// A local node has handed a blocked request back, so its reply reveals nothing of that node.
+    pub(crate) is_handed_back: bool,
 }
 
 enum Place {
@@ -119,6 +121,7 @@ impl Replies {
             awaited: Rc::default(),
             coalescer,
             starved: false,
+            is_handed_back: false,
         }
     }
 

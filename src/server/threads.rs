@@ -1,5 +1,5 @@
-//! The worker threads of a server, each with a current-thread runtime; they share nothing on the request path. The
-//! first one also accepts connections and runs periodic tasks.
+//! Runs a member on the workers of its process, which share nothing on the request path. The first one also accepts
+//! connections and runs periodic tasks.
 
 use super::acceptor::accept;
 use super::admission::admit_own_members;
@@ -7,18 +7,20 @@ use super::attendant::Attendant;
 use super::balance::Balancer;
 use super::connection::Worker;
 use super::handle::{LoopbackConnector, WorkerHandle};
-use super::timers::{self, sleep, timeout};
+use super::local::LocalNodes;
+use super::timers::{sleep, timeout};
 use super::upkeep::{maintain_store, upkeep};
-use super::{Listeners, Server, Service, heartbeats, moderation};
-use crate::script::STACK_BYTES;
+use super::workers::Workers;
+use super::{Listeners, Server, Service, heartbeats};
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc::sync_channel;
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::runtime::{Builder, LocalOptions};
+use tokio::task::{JoinSet, spawn_local};
 
 /// How long sending pending replies may take when the server stops.
 const DRAIN: Duration = Duration::from_secs(5);
@@ -29,6 +31,9 @@ pub struct Running {
     pub server: Arc<Server>,
     /// Opens connections to itself.
     pub loopback: LoopbackConnector,
+    workers: Arc<Workers>,
+    /// Closed when all workers have closed its connections.
+    drained: Mutex<Receiver<()>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -40,7 +45,9 @@ impl Running {
 
     /// Waits until all its threads have ended.
     pub fn join(self) {
-        for thread in self.threads {
+        self.drained.into_inner().recv().ok();
+        let workers = Arc::into_inner(self.workers).into_iter().flat_map(Workers::end);
+        for thread in workers.chain(self.threads) {
             if thread.join().is_err() {
                 tracing::error!("a thread of the server has panicked");
             }
@@ -52,13 +59,24 @@ impl Running {
 ///
 /// # Errors
 /// Threads or their runtimes cannot be created.
-pub fn start<S, F>(server: Arc<Server>, mut listeners: Listeners, make: F) -> Result<Running>
+pub fn start<S, F>(server: Arc<Server>, listeners: Listeners, make: F) -> Result<Running>
 where
     S: Service,
     F: Fn(usize) -> S + Clone + Send + 'static,
 {
+    let workers = Workers::start(server.workers)?;
+    workers.set_lead(&server);
+    start_on(workers, server, listeners, move |index, _| make(index))
+}
+
+/// Starts a member on workers that others may share.
+pub(crate) fn start_on<S: Service>(
+    workers: Arc<Workers>,
+    server: Arc<Server>,
+    mut listeners: Listeners,
+    make: impl Fn(usize, &Rc<LocalNodes>) -> S + Clone + Send + 'static,
+) -> Result<Running> {
     server.set_addr(listeners.addr);
-    timers::start().context("cannot start the timers' thread")?;
     let handles: Arc<[WorkerHandle]> = (0..server.workers).map(|_| WorkerHandle::new()).collect();
     let loopback = LoopbackConnector::new(server.clone(), handles[0].clone());
     let tls_listeners = std::mem::take(&mut listeners.tls);
@@ -66,58 +84,40 @@ where
     server.attendant.get_or_init(|| Box::new(Attendant::new(&server, &listeners, handles.clone())));
     heartbeats::start(&server);
     admit_own_members(&server, &handles);
-    let mut listeners = Some(listeners);
-    let mut threads = Vec::new();
-    let (failed, failures) = sync_channel(server.workers);
-    for index in 0..handles.len() {
-        let (server, make, listeners) = (server.clone(), make.clone(), listeners.take());
-        let handles = handles.clone();
-        let failed = failed.clone();
-        let thread = std::thread::Builder::new().name(format!("worker-{index}"));
-        let thread = thread.stack_size(STACK_BYTES).spawn(move || {
-            // A runtime for thread-local tasks must be created on its thread.
-            let stats = server.stats.worker(index).clone();
-            let runtime = Builder::new_current_thread()
-                .enable_io()
-                .on_thread_park(move || moderation::before_poll(&stats))
-                .build_local(LocalOptions::default());
-            let runtime = match runtime {
-                Ok(runtime) => runtime,
-                // If the receiver is gone, another worker has failed before.
-                Err(error) => return drop(failed.send(error)),
-            };
-            drop(failed);
-            handles[index].thread.store(rustix::thread::gettid().as_raw_pid(), Relaxed);
-            crate::store::name_worker(index);
-            moderation::start();
-            runtime.block_on(async move {
-                let handle = handles[index].clone();
-                if server.cluster_handle().is_some() {
-                    crate::state::colocation::enrol();
-                }
-                let worker = Worker::new(server, index, handles.clone(), make(index));
-                tokio::task::spawn_local(worker.coalescer.clone().wake_overdue());
-                if let Some(listeners) = listeners {
-                    let balancer = Balancer::new(handles.clone());
-                    tokio::task::spawn_local(accept(worker.server.clone(), listeners, handles));
-                    tokio::task::spawn_local(upkeep(worker.server.clone(), balancer));
-                    tokio::task::spawn_local(maintain_store(worker.server.clone()));
-                }
+    let is_lead = workers.lead.get().is_some_and(|lead| Arc::ptr_eq(lead, &server));
+    let (serving, drained) = sync_channel(0);
+    workers.run({
+        let (server, handles, workers) = (server.clone(), handles.clone(), workers.clone());
+        move |index| {
+            let handle = handles[index].clone();
+            handle.thread.store(rustix::thread::gettid().as_raw_pid(), Relaxed);
+            if server.cluster_handle().is_some() {
+                crate::state::colocation::enrol();
+            }
+            let nodes = Rc::new(LocalNodes::new(server.clone(), index));
+            let worker =
+                Worker::new(server.clone(), index, handles.clone(), make(index, &nodes), nodes);
+            let mut tasks = JoinSet::new();
+            tasks.spawn_local(worker.coalescer.clone().wake_overdue());
+            if index == 0 {
+                let balancer = is_lead.then(|| Balancer::new(handles.clone()));
+                tasks.spawn_local(accept(server.clone(), listeners, handles));
+                tasks.spawn_local(upkeep(server.clone(), balancer));
+                tasks.spawn_local(maintain_store(server));
+            }
+            spawn_local(async move {
                 work(worker, handle).await;
+                // In this order, `Running::join` finds the workers unused.
+                drop((tasks, workers, serving));
             });
-        });
-        threads.push(thread.context("cannot start a worker's thread")?);
-    }
-    drop(failed);
-    // Returns an error as soon as all workers have dropped their senders.
-    if let Ok(error) = failures.recv() {
-        return Err(error).context("cannot start a worker's runtime");
-    }
+        }
+    });
+    let mut threads = Vec::new();
     if server.config.uses_tls() {
         let thread = super::tls::start(server.clone(), tls_listeners, handles);
         threads.push(thread.context("cannot start the thread for TLS")?);
     }
-    Ok(Running { server, loopback, threads })
+    Ok(Running { server, loopback, workers, drained: Mutex::new(drained), threads })
 }
 
 /// Serves connections until the server stops and all of them are closed.
@@ -146,5 +146,6 @@ async fn work<S: Service>(worker: Rc<Worker<S>>, handle: WorkerHandle) {
             connections = load.load(Relaxed),
             "clients did not read their replies: closed"
         );
+        worker.server.clients.all().iter().for_each(|client| client.kill());
     }
 }

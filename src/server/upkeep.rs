@@ -21,7 +21,7 @@ const CLIENTS_PER_TURN: usize = 500;
 const STRANGER_IDLE_MS: u64 = 10_000;
 
 /// Samples the traffic, balances the workers, and closes idle clients.
-pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Balancer) {
+pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Option<Balancer>) {
     let mut ticks = interval(Duration::from_millis(SAMPLE_MS));
     // Rates are computed from the number of samples.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
@@ -29,7 +29,7 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Balancer) {
         ticks.tick().await;
         server.wall.set();
         server.stats.sample();
-        balancer.rebalance(&server);
+        balancer.iter_mut().for_each(|balancer| balancer.rebalance(&server));
         if server.pause.is_over(server.now_us() / 1000) {
             server.end_pause();
         }

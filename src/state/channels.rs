@@ -26,7 +26,18 @@ const NAME_MEMORY: usize = 200;
 struct Subscriber {
     client: Arc<Client>,
     audience: u64,
+    shortcut: Option<Arc<Shortcut>>,
 }
+
+/// Takes the messages for the connection of a local coordinator straight to that coordinator's subscribers.
+pub(crate) struct Shortcut {
+    /// The id of the connection.
+    pub(crate) client: u64,
+    pub(crate) deliver: Box<Deliver>,
+}
+
+/// Gets what follows [`Topic::head`]. Returns the number of receivers, or `None` if the message must take the connection.
+type Deliver = dyn Fn(Topic, &[u8]) -> Option<u64> + Send + Sync;
 
 /// The subscribers of a name. The first one is kept apart, as many channels have only one, for which a map would take
 /// four times the memory.
@@ -68,17 +79,23 @@ impl Subscribers {
     /// Sends a message to all. `body` is what follows [`Topic::head`]. Returns the number of receivers.
     #[inline(always)]
     fn send(&self, topic: Topic, body: &[u8]) -> u64 {
-        self.push_each(|client| {
-            client.push(topic.head(client.proto()), body);
-        })
+        // A coordinator tells of clients that have left a moment later.
+        let mut left = 0;
+        let count = self.push_each(|Subscriber { client, shortcut, audience }| {
+            match shortcut.as_ref().and_then(|it| (it.deliver)(topic, body)) {
+                Some(receivers) => left += audience.saturating_sub(receivers),
+                None => _ = client.push(topic.head(client.proto()), body),
+            }
+        });
+        count - left
     }
 
     /// Calls `push` for each client. Returns the number of receivers.
     #[inline(always)]
-    fn push_each(&self, mut push: impl FnMut(&Client)) -> u64 {
-        let mut send = |Subscriber { client, audience }: &Subscriber| {
-            push(client);
-            *audience
+    fn push_each(&self, mut push: impl FnMut(&Subscriber)) -> u64 {
+        let mut send = |subscriber: &Subscriber| {
+            push(subscriber);
+            subscriber.audience
         };
         let first = self.first.as_ref().map_or(0, &mut send);
         if self.others.is_empty() {
@@ -122,6 +139,7 @@ struct Table {
     /// By topic.
     subscribers: [ByName; 3],
     encoder: Encoder,
+    shortcut: Option<Arc<Shortcut>>,
 }
 
 impl Table {
@@ -157,7 +175,14 @@ impl Encoder {
         &Receivers { topic, name, to }: &Receivers<'_>,
         bodies: &[&[u8]],
     ) -> u64 {
-        let count = to.push_each(|client| {
+        if to.iter().any(|it| it.shortcut.is_some()) {
+            let mut pattern = BytesMut::new();
+            if topic == Topic::Pattern {
+                put_bulk(&mut pattern, name);
+            }
+            return bodies.iter().fold(0, |_, body| to.send(topic, &[&pattern[..], body].concat()));
+        }
+        let count = to.push_each(|Subscriber { client, .. }| {
             let proto = client.proto();
             let messages = &mut self.0[usize::from(proto == Proto::Resp3)];
             if messages.is_empty() {
@@ -209,9 +234,15 @@ impl Channels {
         MutexGuard::map(self.table.lock(), |table| &mut table.subscribers[topic as usize])
     }
 
+    /// Sets the shortcut for the further subscriptions of its connection.
+    pub(crate) fn set_shortcut(&self, shortcut: Shortcut) {
+        self.table.lock().shortcut = Some(Arc::new(shortcut));
+    }
+
     /// Adds a subscription, which the client must not have yet, unless it is about to end.
     pub fn add(&self, topic: Topic, name: &[u8], client: &Arc<Client>) {
-        let subscriber = Subscriber { client: client.clone(), audience: 1 };
+        let shortcut = self.table.lock().shortcut.clone().filter(|it| it.client == client.id);
+        let subscriber = Subscriber { client: client.clone(), audience: 1, shortcut };
         self.of(topic).entry(name.to_vec()).or_default().add(subscriber);
         self.note_change(topic, name);
     }
@@ -282,7 +313,7 @@ impl Channels {
         let patterns = table.subscribers[Topic::Pattern as usize].iter();
         let matching = patterns.filter(|(pattern, _)| crate::glob::matches(pattern, channel));
         for (pattern, to) in exact.into_iter().chain(matching.map(|(it, to)| (Some(&it[..]), to))) {
-            to.push_each(|client| {
+            to.push_each(|Subscriber { client, .. }| {
                 let (mut body, text) = (BytesMut::new(), text(client));
                 pattern
                     .into_iter()
@@ -307,7 +338,7 @@ impl Channels {
         bodies: &[&[u8]],
         matches: impl Fn(&[u8], &[u8]) -> bool,
     ) -> u64 {
-        let Table { subscribers, encoder } = &mut *self.table.lock();
+        let Table { subscribers, encoder, .. } = &mut *self.table.lock();
         let exact = find(&subscribers[topic as usize], channel).map(|to| Receivers {
             topic,
             name: channel,

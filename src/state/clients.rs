@@ -25,7 +25,7 @@ pub(crate) const TOO_MANY_CLIENTS: Error = Error::new("ERR max number of clients
 /// The connections of a server.
 #[derive(Default)]
 pub struct Clients {
-    last_id: AtomicU64,
+    last_id: Arc<AtomicU64>,
     /// The memory that the server uses for them.
     pub memory: Arc<ClientMemory>,
     map: Mutex<BTreeMap<u64, Arc<Client>>>,
@@ -37,6 +37,10 @@ pub struct Clients {
 }
 
 impl Clients {
+    pub(super) fn with_ids(last_id: Arc<AtomicU64>) -> Self {
+        Clients { last_id, ..Clients::default() }
+    }
+
     /// Registers a connection.
     pub fn register(&self, addr: String, laddr: String, now: u64) -> Arc<Client> {
         let id = self.last_id.fetch_add(1, Relaxed) + 1;

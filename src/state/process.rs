@@ -2,7 +2,7 @@
 
 use crate::cluster::{ClusterId, set_skips_pauses};
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock, Weak};
 
 /// A node beside a coordinator admits at least this many connections, whatever `maxclients` is: the coordinator may
@@ -23,6 +23,8 @@ pub(crate) struct Process<M> {
     pub(crate) configuring: Mutex<()>,
     /// Why `/healthz` still holds a rolling update back after the start of a server.
     pub(crate) why_unprotected: Mutex<Option<String>>,
+    /// A node also knows the clients of its local coordinator by their ids, so no two members may use the same.
+    pub(super) last_client_id: Arc<AtomicU64>,
     is_alone: AtomicBool,
     pub(super) is_loading: AtomicBool,
     /// A lone server has been told to save and stop.
@@ -39,6 +41,7 @@ impl<M> Process<M> {
             home: OnceLock::new(),
             configuring: Mutex::default(),
             why_unprotected: Mutex::default(),
+            last_client_id: Arc::default(),
             is_alone: AtomicBool::new(false),
             is_loading: AtomicBool::new(is_server),
             is_closing: AtomicBool::new(false),

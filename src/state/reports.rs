@@ -35,8 +35,8 @@ impl Session {
 
 impl Server {
     /// Returns the coordinator of this process, if this is a node of `larder server`.
-    pub(crate) fn own_coordinator(&self) -> Option<Arc<Server>> {
-        (self.process.is_server() && self.store.is_some()).then(|| self.process.coordinator())?
+    pub(crate) fn own_coordinator(&self) -> Option<&Server> {
+        self.local_coordinator.get().filter(|_| self.process.is_server()).map(Arc::as_ref)
     }
 
     /// Returns the nodes of this process that are no standbys, if this is the coordinator of `larder server`.
@@ -67,11 +67,13 @@ impl Server {
             }
             return;
         }
+        let find = |id| self.own_coordinator()?.clients.find(id);
         if !self.process.is_server() {
             self.log_if_slow(ns, entry, entry.spec.unwrapped(args), client);
-        } else if let Some(args) = request_of_client(entry, args) {
-            let id = client.acts_for.load(Relaxed);
-            let real = self.own_coordinator().and_then(|coordinator| coordinator.clients.find(id));
+        } else if let Some(args) =
+            request_of_client(entry, args).or_else(|| find(client.id).map(|_| args))
+        {
+            let real = find(client.acts_for.load(Relaxed));
             self.log_if_slow(ns, entry, args, real.as_deref().unwrap_or(client));
         }
         if self.is_event(ns) {

@@ -17,7 +17,7 @@ impl Watch {
         self.0.load(Relaxed)
     }
 
-    pub(super) fn touch(&self) {
+    pub(crate) fn touch(&self) {
         self.0.store(true, Relaxed);
     }
 }

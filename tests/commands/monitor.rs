@@ -107,8 +107,8 @@ fn refusals(cx: &mut Cx) {
     let got = shown(cx, &mut monitor);
     // A coordinator also shows the command that it sends to its nodes, which refuse it.
     let right = match cx.role {
-        Role::Node => got == want,
-        Role::Server | Role::Coordinator => got.len() == 3 && got[1..] == want,
+        Role::Node | Role::Server => got == want,
+        Role::Coordinator => got.len() == 3 && got[1..] == want,
     };
     cx.check(right, "lines", &got);
     if cx.role != Role::Coordinator {

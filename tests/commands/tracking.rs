@@ -89,7 +89,7 @@ fn blocked_reads(cx: &mut Cx) {
     told_nothing(cx, &mut conn, "XREAD BLOCK that does not wait");
     cx.get("XADD {t}full 2-1 f 1");
     told(cx, &mut conn, "XADD", &["{t}full"]);
-    if cx.role != Role::Node {
+    if cx.role == Role::Coordinator {
         // An invalidation may overtake the reply of a read that waits, so the stream is invalidated, but no other key.
         conn.cmd(&cx.key("XREAD BLOCK 10 STREAMS {t}s 0"));
         return told(cx, &mut conn, "XREAD BLOCK", &["{t}s"]);
@@ -289,7 +289,7 @@ fn transactions(cx: &mut Cx) {
     for line in ["WATCH {t}b", "MULTI", "GET {t}a", "EXEC"] {
         conn.cmd(&cx.key(line));
     }
-    if cx.role != Role::Node {
+    if cx.role == Role::Coordinator {
         // A client that uses WATCH has its own links to the nodes, whose reads are not tracked. So all keys are
         // invalidated.
         let got = conn.read();

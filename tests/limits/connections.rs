@@ -62,11 +62,8 @@ fn use_new_links(conn: &mut Conn) {
 
 #[test]
 fn connections_of_single_clients_leave_room_for_others() {
-    for requests in [
-        &["WATCH k"][..],
-        &["HELLO 3", "CLIENT TRACKING ON", "GET k"],
-        &["HELLO 3", "CLIENT TRACKING ON BCAST"],
-    ] {
+    // Requests for one node of the same process need no connection.
+    for requests in [&["WATCH a b"][..], &["HELLO 3", "CLIENT TRACKING ON", "EXISTS a b"]] {
         let home = Home::new();
         let up = up(&home);
         let (served, error) = fill(&up, requests);

@@ -58,6 +58,11 @@ impl Entered<'_> {
         self.fence.check(slot, self.now_ms)
     }
 
+    /// Returns whether requests for all slots may be executed.
+    pub(crate) fn serves_all(&self) -> bool {
+        self.fence.has_all() && self.check(0).is_ok()
+    }
+
     /// Returns when the batch started.
     pub(crate) fn now_ms(&self) -> u64 {
         self.now_ms

@@ -276,7 +276,8 @@ impl World {
         });
         if request.kind != Kind::Read {
             node.replication.position = now;
-            self.journal(process);
+            let key = request.key;
+            self.journal_key(process, Some(key));
         }
         self.over(op);
         if self.config.stalls && self.rng.u8(..) < 8 {
@@ -300,7 +301,11 @@ impl World {
         let reply = found.filter(|_| holds).map_or(Reply::Late, Reply::Done);
         self.ops[op].turn = holds.then_some(turn);
         let Pairs { hold, reads, .. } = self.config.pairs;
-        let has_rule = if request.kind == Kind::Read { reads } else { hold };
+        let has_rule = if request.kind == Kind::Read {
+            reads && !self.is_confirmed(process, request.key)
+        } else {
+            hold
+        };
         self.hold(process, has_rule, Output::Reply(request, reply));
         if let Some((_, _, begun)) = &mut self.node(process).settling
             && let Some(at) = begun.iter().position(|&other| other == op)

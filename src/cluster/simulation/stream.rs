@@ -44,6 +44,8 @@ struct Sender {
     /// The round with which the standby has everything that was not held. `None` while no output is.
     holds_from: Option<u64>,
     held: VecDeque<(u64, Output)>,
+    /// The last round that has changed each key; `None` stands for all.
+    changed: BTreeMap<Option<usize>, u64>,
     progress_us: u64,
 }
 
@@ -139,6 +141,17 @@ impl World {
 
     /// Ends a round after a change.
     pub(super) fn journal(&mut self, process: usize) {
+        self.journal_key(process, None);
+    }
+
+    /// Returns whether the standby has all changes of a key. Releases below feature level 2 cannot tell.
+    pub(super) fn is_confirmed(&mut self, process: usize, key: usize) -> bool {
+        let Sender { changed, acked, .. } = &self.replication(process).sender;
+        [None, Some(key)].iter().all(|key| changed.get(key) <= Some(acked))
+            && self.config.level >= 2
+    }
+
+    pub(super) fn journal_key(&mut self, process: usize, key: Option<usize>) {
         self.log_change(process);
         let now = self.now;
         let sender = &mut self.replication(process).sender;
@@ -146,6 +159,7 @@ impl World {
             sender.progress_us = now;
         }
         sender.round += 1;
+        sender.changed.insert(key, sender.round);
         self.send_round(process);
     }
 

@@ -78,9 +78,9 @@ pub(crate) fn info(
     }
     let is_restricted = !cx.session.user.permissions.read_all_keys();
     let is_of_nodes = sections.iter().any(|section| info::SECTIONS_OF_NODES.contains(section));
-    let is_for_client = cx.session.in_script && cx.session.is_internal();
+    let is_for_client = cx.session.in_script && cx.session.is_routed();
     let coordinator = cx.server.own_coordinator().filter(|_| is_for_client);
-    let server = coordinator.as_deref().unwrap_or(cx.server);
+    let server = coordinator.unwrap_or(cx.server);
     let text = info::render_with(server, cx.server, cx.keyspace, &sections);
     let text = match (is_restricted && is_of_nodes, cx.server.role) {
         (false, _) => text,
@@ -255,7 +255,8 @@ pub(crate) fn shutdown(
     if given("SAVE") && cx.server.config.text_of(Setting::SnapshotDir).is_empty() {
         return Err(Error::new("ERR this cache keeps nothing on disk; use SHUTDOWN NOSAVE"));
     }
-    let running = &cx.server.scripts.running;
+    let busy = cx.server.busy_local_node();
+    let running = &busy.as_deref().unwrap_or(cx.server).scripts.running;
     let is_busy = running.is_slow();
     if is_busy && !given("NOSAVE") {
         return Err(running.busy());

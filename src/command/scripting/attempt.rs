@@ -137,6 +137,7 @@ impl Attempt {
         cx.ready.clear();
         let Obstacle::Locked(slots) = obstacle else {
             cx.session.trial = Trial::Returned;
+            cx.session.repeats_script = cx.session.is_local();
             return UNDONE;
         };
         match cx.server.ledger.pass(&cx.session.client, slots, &cx.server.config) {

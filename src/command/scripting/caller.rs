@@ -31,7 +31,7 @@ const LINKS_MS: u64 = 50;
 
 /// Shows a request that runs a script to monitors, before the commands that the script calls.
 pub(crate) fn show_first(cx: &Context<'_, '_>, spec: &Spec, args: Args<'_>) {
-    cx.server.show_from(&cx.session.client.addr, cx.session.db(), spec, args);
+    cx.server.home_of(cx.session).show_from(&cx.session.client.addr, cx.session.db(), spec, args);
 }
 
 /// Executes the commands that a script calls.
@@ -40,7 +40,7 @@ pub(crate) struct ScriptHost<'c, 'a, 's> {
     index: &'static Index,
     stats: Option<&'a WorkerStats>,
     /// The coordinator of the same `larder server`, if it has monitors.
-    monitored: Option<Arc<Server>>,
+    monitored: Option<&'a Server>,
     flags: Flags,
     read_only: bool,
     /// Whether the script has written. From then on, lack of memory does not stop it.
@@ -90,7 +90,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         // A coordinator leaves EXEC with scripts to a node that has all slots.
         let mixes_slots = cx.session.trial == Trial::Running
             || (cx.session.in_exec
-                && cx.session.is_internal()
+                && cx.session.is_routed()
                 && fence.as_deref().is_some_and(Fence::has_all)
                 && cx.server.atomicity() != Atomicity::Node);
         if flags.has(Flags::NO_CLUSTER) {
@@ -162,10 +162,11 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             self.cx.keyspace.resume_eviction();
         }
         self.cx.server.scripts.running.end();
-        if self.is_attended
-            && let Some(attendant) = self.cx.server.attendant.get()
-        {
-            attendant.end();
+        if self.is_attended {
+            self.cx.server.store.iter().for_each(|store| store.waits.admit_requests());
+            self.cx
+                .server
+                .for_each_local(|member| member.attendant.get().iter().for_each(|it| it.end()));
         }
         let (db, in_exec) = self.before;
         (self.cx.session.in_exec, self.cx.session.in_script) = (in_exec, false);
@@ -341,14 +342,25 @@ impl Host for ScriptHost<'_, '_, '_> {
             server.scripts.running.report(self.request, self.function, elapsed);
         }
         if (is_busy || ms >= LINKS_MS)
-            && let Some(attendant) = server.attendant.get()
+            && server.attendant.get().is_some()
+            && let Some(store) = &server.store
         {
             // From here on, no other request can lock a shard.
             self.cx.keyspace.include_all();
-            attendant.poll_clients(&self.cx.session.client, is_busy);
+            server.for_each_local(|member| {
+                if let Some(attendant) =
+                    member.attendant.get().filter(|_| is_busy || std::ptr::eq(member, server))
+                {
+                    attendant.poll_clients(&store.waits, &self.cx.session.client, is_busy);
+                }
+            });
             self.is_attended = true;
         }
-        if is_busy && server.is_stopping() {
+        // The coordinator stops first, and needs this worker for that.
+        if is_busy
+            && (server.is_stopping()
+                || server.local_coordinator.get().is_some_and(|it| it.is_stopping()))
+        {
             server.saves.is_torn.fetch_or(self.has_written, Relaxed);
             return true;
         }

@@ -12,6 +12,8 @@ const NOTED_STEP: usize = 64 * 1024;
 
 #[derive(Default)]
 struct Slot {
+    /// The address of its member. Those that share a worker have different scripts and libraries.
+    member: usize,
     engine: Option<Engine>,
     /// The server's count of script flushes or of library changes when the state was last used.
     seen: u64,
@@ -20,8 +22,8 @@ struct Slot {
 }
 
 thread_local! {
-    static SCRIPTS: RefCell<Slot> = RefCell::default();
-    static FUNCTIONS: RefCell<Slot> = RefCell::default();
+    static SCRIPTS: RefCell<Vec<Slot>> = RefCell::default();
+    static FUNCTIONS: RefCell<Vec<Slot>> = RefCell::default();
 }
 
 /// Runs `work` with the state for scripts.
@@ -30,9 +32,9 @@ pub(crate) fn with_scripts<T>(
     work: impl FnOnce(&mut Engine) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let flushes = server.scripts.flushes();
-    SCRIPTS.with(|slot| {
-        let slot = &mut *slot.try_borrow_mut().map_err(|_| NOT_ALLOWED)?;
-        slot.work(server, false, |engine, seen| {
+    SCRIPTS.with(|slots| {
+        let slots = &mut *slots.try_borrow_mut().map_err(|_| NOT_ALLOWED)?;
+        Slot::of(slots, server).work(server, false, |engine, seen| {
             if std::mem::replace(seen, flushes) != flushes {
                 engine.flush();
             }
@@ -48,9 +50,9 @@ pub(crate) fn with_functions<T>(
 ) -> Result<T, Error> {
     let libraries = &server.scripts.libraries;
     let changes = libraries.changes();
-    FUNCTIONS.with(|slot| {
-        let slot = &mut *slot.try_borrow_mut().map_err(|_| NOT_ALLOWED)?;
-        slot.work(server, true, |engine, seen| {
+    FUNCTIONS.with(|slots| {
+        let slots = &mut *slots.try_borrow_mut().map_err(|_| NOT_ALLOWED)?;
+        Slot::of(slots, server).work(server, true, |engine, seen| {
             if std::mem::replace(seen, changes) != changes {
                 keep_known(engine, libraries);
             }
@@ -66,13 +68,23 @@ pub(crate) fn keep_known(engine: &mut Engine, libraries: &Libraries) {
 }
 
 impl Slot {
+    #[inline]
+    fn of<'a>(slots: &'a mut Vec<Slot>, server: &Server) -> &'a mut Slot {
+        let member = std::ptr::from_ref(server).addr();
+        let at = slots.iter().position(|slot| slot.member == member).unwrap_or_else(|| {
+            slots.push(Slot { member, ..Slot::default() });
+            slots.len() - 1
+        });
+        &mut slots[at]
+    }
+
     fn work<T>(
         &mut self,
         server: &Server,
         for_functions: bool,
         work: impl FnOnce(&mut Engine, &mut u64) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let Slot { engine, seen, noted } = self;
+        let Slot { engine, seen, noted, .. } = self;
         let memory = server.config.number_of(Setting::ScriptMemoryMax) as usize;
         let is_over = |engine: &Engine| engine.is_spent() || engine.memory_limit() != memory;
         if engine.as_ref().is_some_and(is_over) {

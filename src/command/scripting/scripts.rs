@@ -56,6 +56,12 @@ pub(crate) fn script_named(server: &Server, runs: Runs, args: Args<'_>) -> Optio
     }
 }
 
+/// Returns whether a server has the script with this digest.
+#[inline]
+pub(crate) fn knows_script(server: &Server, name: &[u8]) -> bool {
+    with_scripts(server, |engine| compiled(server, engine, name, true)).is_ok()
+}
+
 /// Adds a script that another server knows; `is_loaded` says whether it was loaded explicitly there. Returns whether it
 /// can be compiled here.
 pub(crate) fn learn_script(server: &Server, text: &[u8], is_loaded: bool) -> bool {

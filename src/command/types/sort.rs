@@ -272,7 +272,9 @@ pub(crate) fn sort_key(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if cx.server.member().is_some() && !cx.session.mixes_slots {
+    // A local coordinator has made sure that this node has all keys.
+    let is_checked = cx.session.is_local() && !cx.session.in_script;
+    if cx.server.member().is_some() && !cx.session.mixes_slots && !is_checked {
         check_slots(args)?;
     }
     let mut options = Options::parse(args)?;

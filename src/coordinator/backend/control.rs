@@ -151,6 +151,11 @@ impl Control {
         process.is_server() && self.id.is_some_and(|id| process.has_member(id))
     }
 
+    /// Returns the index of its node among the local ones, if it is one.
+    pub(crate) fn local(&self) -> Option<usize> {
+        self.server.local_nodes().iter().position(|node| node.member().map(|it| it.id) == self.id)
+    }
+
     /// Returns the node at the other end.
     pub(crate) fn node(&self) -> Node<'_> {
         Node { addr: &self.addr, id: self.id }

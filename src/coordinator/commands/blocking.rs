@@ -30,11 +30,14 @@ use crate::resp::raw::{elements, encode_error, is_busy, text};
 use crate::resp::{
     Args, EXEC, Error, ErrorCode, MULTI, Output, Proto, Reply, encode, is_nothing, why_discarded,
 };
+use crate::server::Replies;
 use crate::server::{Call, Client, Outcome, sleep, timeout};
+use crate::state::BlockingRequest;
 use crate::state::{Awaited, Ended, colocation};
 use crate::stats::Timestamp;
 use bytes::{Buf, Bytes, BytesMut};
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -43,7 +46,49 @@ use std::time::Instant;
 /// The beginning of the reply to a transaction of one command.
 const ONE_REPLY: &[u8] = b"*1\r\n";
 
+/// A request that was blocked at a local node, which no longer serves its keys.
+pub(crate) struct Resumed {
+    pub(crate) found: Found,
+    pub(crate) request: BlockingRequest,
+    pub(crate) db: u8,
+    pub(crate) client: Arc<Client>,
+    pub(crate) replies: Rc<RefCell<Replies>>,
+    pub(crate) place: u64,
+    pub(crate) ends_at: Option<Instant>,
+}
+
+fn awaited(found: Found, args: Args<'_>) -> Option<Awaited> {
+    match found.row.group {
+        Group::Stream => group_name(args).map(|name| Awaited::Group(name.into())),
+        group => Some(Awaited::Elements(group.kind())),
+    }
+}
+
 impl Coordinator {
+    /// Lets a request wait on, wherever its keys are now.
+    pub(crate) fn resume(
+        &self,
+        Resumed { found, request, db, client, replies, place, ends_at }: Resumed,
+    ) {
+        let own = self.router.own(client.id).filter(|_| !found.row.has(flag::WRITE));
+        let stats = self.router.server().stats.worker(self.router.worker).clone();
+        let (awaited, watched) =
+            (awaited(found, request.args()), request.numbers().map(|_| None).collect());
+        let mut waiting = Waiting {
+            router: own.unwrap_or_else(|| self.router.clone()),
+            found,
+            class: Class::of(found),
+            is_atomic: self.router.has_transactions(),
+            blocked: Rc::new(Blocked { request, db, awaited, ticket: Arc::default() }),
+            caller: Caller::at(replies, place, &client, found.id, stats),
+            client,
+            ends_at,
+            tried: Timestamp::now(),
+        };
+        waiting.block();
+        tokio::task::spawn_local(async move { waiting.finish(watched).await });
+    }
+
     /// Executes a command that may block. Returns `None` if it has to be executed like any other request, because it
     /// does not block or a node has to check its arguments.
     pub(super) fn execute_or_wait(
@@ -56,7 +101,7 @@ impl Coordinator {
             Ok(waits) => waits?,
             Err(error) => return Some(call.refuse(error)),
         };
-        let class = Self::class_of(call, found, args);
+        let class = self.class_of(call, found, args);
         if !Self::is_in_turn(call, class) {
             return Some(Outcome::Wait);
         }
@@ -85,10 +130,7 @@ impl Coordinator {
             return Some(self.park(call, since));
         }
         let held = args.payload_len() + Waits::KEY_BYTES * request.numbers().len();
-        let awaited = match found.row.group {
-            Group::Stream => group_name(args).map(|name| Awaited::Group(name.into())),
-            group => Some(Awaited::Elements(group.kind())),
-        };
+        let awaited = awaited(found, args);
         let (db, ticket) = (call.session.db(), Arc::default());
         let mut waiting = Waiting {
             router: self.router.clone(),
@@ -102,7 +144,7 @@ impl Coordinator {
             tried: since,
         };
         // A method that takes `self` by value would keep two copies of it.
-        let mut task = Box::pin(async move { waiting.finish().await });
+        let mut task = Box::pin(async move { waiting.finish(Vec::new()).await });
         // This sends the first request to a node. If that waited for the task's turn, later requests would overtake it.
         if task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
             tokio::task::spawn_local(task);
@@ -151,8 +193,8 @@ struct Waiting {
 }
 
 impl Waiting {
-    async fn finish(&mut self) {
-        let reply = self.reply().await;
+    async fn finish(&mut self, watched: Vec<Option<Wakeup>>) {
+        let reply = self.reply(watched).await;
         let has_waited = self.client.is_waiting();
         self.client.wait_with(None);
         self.caller.answer(&reply, self.tried);
@@ -227,10 +269,9 @@ impl Waiting {
         }
     }
 
-    async fn reply(&mut self) -> Bytes {
-        // Must be kept while the request waits. Empty at the first attempt, because most requests succeed at once and
-        // need no notification.
-        let mut watched: Vec<Option<Wakeup>> = Vec::new();
+    /// `watched` must be kept while the request waits. It is empty at the first attempt, because most requests succeed at
+    /// once and need no notification.
+    async fn reply(&mut self, mut watched: Vec<Option<Wakeup>>) -> Bytes {
         loop {
             // In a box, since it takes no memory while the client is blocked.
             if let Some(reply) = Box::pin(self.attempt(&watched)).await {

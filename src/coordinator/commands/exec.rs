@@ -45,6 +45,14 @@ impl Coordinator {
                 stages,
             );
         }
+        if self.moves_watch_to_lane(call) {
+            call.session.queue = Some(Box::new(queue));
+            return Outcome::Wait;
+        }
+        if call.session.watching.as_ref().is_some_and(|it| it.watch.is_touched()) {
+            *call.pending = None;
+            return Self::cancel(call);
+        }
         let spans_nodes = self.router.spans_nodes(&queue, watching::lanes(call.session));
         // A client that has just received a large reply is expected to get another one.
         let bytes = queue.bytes.max(call.replies.borrow().recent());

@@ -4,6 +4,8 @@
 //! connections, one to each node that it reads from. Their invalidation messages are passed on to the client after all
 //! pending replies, so that a stale value never follows its invalidation, or at once to the one that it redirects to.
 //!
+//! Local nodes need no such connection: they know the client itself.
+//!
 //! When such a connection breaks, its node goes down or slots move, changes may be missed. Then the client is notified
 //! that everything may have changed.
 //!
@@ -55,7 +57,9 @@ impl Coordinator {
         };
         // All changes after the reply are reported.
         let caller = Caller::reserve(call, found.id, args.payload_len(), true);
-        let asked = self.ask_nodes(&own, LinkChoice::of(&caller, Class::Fast), &request, |_| true);
+        let asked = self.ask_nodes(&own, LinkChoice::of(&caller, Class::Fast), &request, |node| {
+            own.routes().local(node).is_none()
+        });
         tokio::task::spawn_local(async move {
             for answer in asked {
                 // If a node is down, the client is notified when it is back. But the keys of a full one still change.
@@ -96,7 +100,8 @@ impl Coordinator {
     fn adapt_links_later(&self, call: &mut Call<'_>) {
         let Some((own, request)) = self.adapt_links(call) else { return };
         let choice = LinkChoice::internal(call.session.proto(), call.started);
-        let asked = self.ask_nodes(&own, choice, &request, |_| true);
+        let asked =
+            self.ask_nodes(&own, choice, &request, |node| own.routes().local(node).is_none());
         tokio::task::spawn_local(async move {
             for answer in asked {
                 drop(answer.await);
@@ -116,7 +121,10 @@ impl Coordinator {
         // The client may have read keys before HELLO changed the version.
         for proto in [Proto::Resp2, Proto::Resp3] {
             let choice = LinkChoice::internal(proto, call.started);
-            let is_used = |node| own.routes().link(node, proto, Class::Fast).is_connected();
+            let is_used = |node| {
+                own.routes().local(node).is_none()
+                    && own.routes().link(node, proto, Class::Fast).is_connected()
+            };
             asked.extend(self.ask_nodes(&own, choice, &request, is_used));
         }
         if asked.is_empty() {
@@ -166,7 +174,11 @@ impl Coordinator {
         {
             // The last attempt may have found no room for some connections.
             let routes = own.routes();
-            let is_missing = |node| !routes.link(node, proto, Class::Fast).is_connected();
+            own.tracker().inspect(|it| it.follow_local_nodes(own.server(), routes.table()));
+            let is_missing = |node| {
+                routes.local(node).is_none()
+                    && !routes.link(node, proto, Class::Fast).is_connected()
+            };
             let lacks =
                 follower.prefixes.is_some() && (0..routes.table().nodes().len()).any(is_missing);
             let check = || lacks.then(|| ArgsBuf::build(&[b"PING"]));

@@ -10,7 +10,8 @@ use crate::coordinator::router::lane::{Lane, Lanes, answer};
 use crate::resp::raw::text;
 use crate::resp::{Args, ArgsBuf, EXEC, Error, MULTI, Proto};
 use crate::server::failure::{Failure, NodeReply};
-use crate::server::{Call, Outcome, Session};
+use crate::server::{Call, Outcome, Queue, Session};
+use crate::state::Watching;
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::oneshot;
@@ -44,6 +45,13 @@ fn is_loss(failure: &Failure) -> bool {
     *failure == Failure::CLUSTER_DOWN || matches!(failure, Failure::MayHaveRun(_))
 }
 
+fn watch_request<'a>(keys: impl Iterator<Item = &'a [u8]>) -> BytesMut {
+    let words: Vec<&[u8]> = std::iter::once(&b"WATCH"[..]).chain(keys).collect();
+    let mut request = BytesMut::new();
+    ArgsBuf::build(&words).args().encode_into(&mut request);
+    request
+}
+
 impl Lanes {
     /// Asks all nodes whether a key that this client watches there has changed. They continue to watch the keys.
     pub(super) fn ask_for_changes(&self, proto: Proto) -> Vec<oneshot::Receiver<NodeReply>> {
@@ -54,12 +62,70 @@ impl Lanes {
 }
 
 impl Coordinator {
+    /// Returns whether a local node may watch further keys of a client without a lane, and if so, records that it does.
+    pub(crate) fn watches_locally(&self, session: &mut Session, node: usize) -> bool {
+        if let Some(lanes) = lanes(session) {
+            return self.router.watcher(lanes) == Some(node);
+        }
+        let epoch = self.router.routes().table().epoch();
+        session.watch().lanes =
+            Some(Box::new(Lanes { epoch, lanes: Vec::new(), local: Some(node) }));
+        true
+    }
+
+    /// Returns the local node that can execute a client's whole transaction.
+    pub(crate) fn node_of_queue(&self, session: &Session, queue: &Queue) -> Option<usize> {
+        self.router.node_of_queue(queue, lanes(session))
+    }
+
+    /// Has a lane watch the keys that only a local node watches so far, as the client needs other nodes after all. Returns
+    /// whether its request must wait for that. The session's own watch tells of changes until then.
+    pub(super) fn moves_watch_to_lane(&self, call: &mut Call<'_>) -> bool {
+        let proto = call.session.proto();
+        let Some(Watching { watch, keys, lanes: Some(lanes), .. }) =
+            call.session.watching.as_deref_mut()
+        else {
+            return false;
+        };
+        let Some(lanes) = lanes.downcast_mut::<Lanes>().filter(|it| it.local.is_some()) else {
+            return false;
+        };
+        let (local, routes) = (self.router.watcher(lanes), self.router.routes());
+        lanes.local = None;
+        let Some(node) = (0..routes.table().nodes().len())
+            .find(|&node| local.is_some() && routes.local(node) == local)
+        else {
+            watch.touch();
+            return false;
+        };
+        let lane = Lane::new(node, &self.router, proto);
+        let ask = |of_db: &[&(u8, Vec<u8>)]| {
+            lane.ask(proto, of_db[0].0, &watch_request(of_db.iter().map(|it| &it.1[..])), 1)
+        };
+        let asked: Vec<_> =
+            Vec::from_iter(&*keys).chunk_by(|one, next| one.0 == next.0).map(ask).collect();
+        lanes.lanes.push(lane);
+        let (watch, replies, unsent) =
+            (watch.clone(), call.replies.clone(), self.router.unsent.guard());
+        let place = replies.borrow_mut().reserve(0, true);
+        tokio::task::spawn_local(async move {
+            for receiver in asked {
+                if !answer(receiver).await.is_ok_and(|reply| reply.starts_with(b"+")) {
+                    watch.touch();
+                }
+            }
+            drop(unsent);
+            replies.borrow_mut().fill(place, b"");
+        });
+        true
+    }
+
     /// Watches keys at their nodes, on separate connections for this client.
     pub(super) fn watch(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         if call.session.queue.is_some() {
             return call.refuse(Error::new("ERR WATCH inside MULTI is not allowed"));
         }
-        if call.replies.borrow().waiting() > 0 {
+        if call.replies.borrow().waiting() > 0 || self.moves_watch_to_lane(call) {
             return Outcome::Wait;
         }
         let since = Self::first_try(call);
@@ -82,7 +148,7 @@ impl Coordinator {
         for key in args.from(1) {
             watching.add(db, key);
         }
-        let new = || Box::new(Lanes { epoch, lanes: Vec::new() });
+        let new = || Box::new(Lanes { epoch, lanes: Vec::new(), local: None });
         let Some(lanes) = watching.lanes.get_or_insert_with(|| new()).downcast_mut::<Lanes>()
         else {
             return call.refuse(Error::CLUSTER_DOWN);
@@ -99,9 +165,7 @@ impl Coordinator {
             if lanes.lanes.iter().all(|lane| lane.node != node) {
                 lanes.lanes.push(Lane::new(node, &self.router, proto));
             }
-            let words: Vec<&[u8]> = std::iter::once(&b"WATCH"[..]).chain(keys).collect();
-            let mut request = BytesMut::new();
-            ArgsBuf::build(&words).args().encode_into(&mut request);
+            let request = watch_request(keys.into_iter());
             let lane = lanes.lanes.iter().find(|lane| lane.node == node);
             let is_protected = routes.table().is_protected(node);
             asked.extend(lane.map(|lane| (lane.ask(proto, db, &request, 1), is_protected)));

@@ -1,7 +1,7 @@
 //! Chooses the class of links for a request: fast, slow or large.
 
 use crate::command::{Found, flag};
-pub(crate) use crate::spec::LinkClass as Class;
+pub(crate) use crate::spec::Class;
 
 /// Requests and replies of at least this many bytes use links of their own if possible: on the others, they would delay
 /// those of other clients.

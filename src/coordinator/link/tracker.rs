@@ -1,8 +1,9 @@
 //! Receives invalidation messages for a client with tracking, which has its own links (`coordinator/commands/tracking.rs`).
 
+use crate::cluster::SlotTable;
 use crate::resp::raw::{elements, text};
 use crate::resp::{ArgsBuf, Proto};
-use crate::state::{Follower, TRACKING_LINK};
+use crate::state::{Follower, Server, TRACKING_LINK};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -17,8 +18,6 @@ pub(crate) struct Tracker {
     pub(crate) proto: Proto,
     /// Broadcasting mode: the client is also notified about keys that it has not read, so it needs links to all nodes.
     pub(crate) broadcasts: bool,
-    /// The client has been notified that everything may have changed, and has sent no request since.
-    knows_nothing: Cell<bool>,
     /// Tracking is set up on all nodes that existed at the time.
     pub(crate) is_complete: Cell<bool>,
 }
@@ -28,13 +27,38 @@ impl Tracker {
         let broadcasts = follower.prefixes.is_some();
         let request = RefCell::new(request(&follower, follower.prefixes.as_ref()));
         let (follower, is_complete) = (RefCell::new(follower), Cell::new(false));
-        let knows_nothing = Cell::new(false);
-        Rc::new(Tracker { follower, request, proto, broadcasts, knows_nothing, is_complete })
+
+        Rc::new(Tracker { follower, request, proto, broadcasts, is_complete })
     }
 
     /// Returns the request that a new connection sends to its node.
-    pub(crate) fn request(&self) -> ArgsBuf {
+    pub(crate) fn request(&self, is_local: bool) -> ArgsBuf {
+        if is_local {
+            return ArgsBuf::build(&[
+                b"CLIENT",
+                b"TRACKING",
+                b"ON",
+                b"REDIRECT",
+                self.client().to_string().as_bytes(),
+            ]);
+        }
         self.request.borrow().args().to_owned()
+    }
+
+    pub(crate) fn client(&self) -> u64 {
+        self.follower.borrow().client.id
+    }
+
+    /// Has the local nodes of a table notify the client directly. A standby would repeat what its owner reports.
+    pub(crate) fn follow_local_nodes(&self, server: &Server, table: &SlotTable) {
+        let Some(follower) = server.tracking.get(self.client()) else { return };
+        for node in server.local_nodes() {
+            let id = node.member().map(|it| it.id);
+            match (0..table.nodes().len()).any(|at| table.node(at).id == id) {
+                true => node.tracking.set(follower.clone()),
+                false => node.tracking.remove(self.client()),
+            }
+        }
     }
 
     /// Adapts to a new CLIENT TRACKING request of the client, if the existing connections suffice. Returns the
@@ -84,7 +108,7 @@ impl Tracker {
         self.invalidate_once();
         if self.follower.borrow().redirect.is_some() {
             // Values that are in flight arrive after this message.
-            self.knows_nothing.set(false);
+            self.note_request();
         }
     }
 
@@ -92,14 +116,14 @@ impl Tracker {
     fn invalidate_once(&self) {
         let follower = self.follower.borrow();
         // The links outlast CLIENT TRACKING OFF by a moment.
-        if follower.client.is_tracking() && !self.knows_nothing.replace(!self.broadcasts) {
-            follower.invalidate(None);
+        if follower.client.is_tracking() {
+            follower.invalidate_once();
         }
     }
 
     /// Records that the client sends a request to nodes.
     pub(crate) fn note_request(&self) {
-        self.knows_nothing.set(false);
+        self.follower.borrow().note_request();
     }
 
     /// Returns its name among the links to a node.

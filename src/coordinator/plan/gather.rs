@@ -50,6 +50,18 @@ impl Caller {
         }
     }
 
+    /// Takes over a place that is reserved already.
+    pub(crate) fn at(
+        replies: Rc<RefCell<Replies>>,
+        place: u64,
+        client: &Client,
+        command: u16,
+        stats: Arc<WorkerStats>,
+    ) -> Self {
+        let (proto, is_quiet, started) = (client.proto(), client.mode().1, Timestamp::now());
+        Caller { replies, place, proto, command, started, is_quiet, client: client.id, stats }
+    }
+
     /// Returns the protocol version of the reply.
     pub(crate) fn proto(&self) -> Proto {
         self.proto

@@ -47,6 +47,8 @@ const CHANGED: Bytes = Bytes::from_static(b"*-1\r\n");
 pub(crate) struct Lanes {
     pub(crate) epoch: Epoch,
     pub(crate) lanes: Vec<Lane>,
+    /// The local node that has all keys, and watches them without a lane.
+    pub(crate) local: Option<usize>,
 }
 
 /// A client's connection to a node. When this is dropped, another client may get it.

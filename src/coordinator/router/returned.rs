@@ -35,6 +35,16 @@ impl Returned {
         self.remembered.borrow().get(&usage).is_some_and(|bypasses| bypasses.left > 0)
     }
 
+    pub(crate) fn has(&self, usage: impl FnOnce() -> Usage) -> bool {
+        let remembered = self.remembered.borrow();
+        !remembered.is_empty() && remembered.contains_key(&usage())
+    }
+
+    pub(crate) fn expect_once(&self, usage: Usage) {
+        self.remember(usage);
+        self.remembered.borrow_mut().entry(usage).or_default().left += 1;
+    }
+
     pub(crate) fn note_bypass(&self, usage: Usage) {
         if let Some(bypasses) = self.remembered.borrow_mut().get_mut(&usage) {
             bypasses.left = bypasses.left.saturating_sub(1);

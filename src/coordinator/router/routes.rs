@@ -12,6 +12,7 @@ use crate::coordinator::plan::Stop;
 use crate::resp::{Error, Proto};
 use crate::stats::Timestamp;
 use std::collections::HashMap;
+use std::num::NonZeroU16;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -21,11 +22,18 @@ pub(crate) struct Routes {
     links: Vec<Links>,
     /// The next table, while it waits for unsent requests.
     pub(crate) next: Option<Arc<SlotTable>>,
+    /// Changes with each table. Routes also change within an epoch.
+    pub(super) number: NonZeroU16,
+    /// The local node that has all slots, if the table has no other node.
+    pub(super) sole: Option<usize>,
 }
 
 /// The links to a node: one per protocol version, since replies are forwarded unchanged.
 struct Links {
+    /// The index of the node among the local ones.
+    local: Option<usize>,
     fast: [Rc<Link>; 2],
+    reads: [Rc<Link>; 2],
     /// Separate links for slow commands and for large requests and replies, so that they do not delay others.
     slow: [Rc<Link>; 2],
     large: [Rc<Link>; 2],
@@ -41,12 +49,13 @@ struct Links {
 
 impl Links {
     fn all(&self) -> impl Iterator<Item = &Rc<Link>> {
-        self.fast.iter().chain(&self.slow).chain(&self.large)
+        self.fast.iter().chain(&self.reads).chain(&self.slow).chain(&self.large)
     }
 
     fn of(&self, class: Class) -> &[Rc<Link>; 2] {
         match class {
             Class::Fast => &self.fast,
+            Class::Reads => &self.reads,
             Class::Slow => &self.slow,
             Class::Large => &self.large,
         }
@@ -63,18 +72,28 @@ fn key(table: &SlotTable, index: usize) -> (Option<NodeId>, &str) {
     (table.node(index).id, &table.nodes()[index])
 }
 
+fn is_on_first_node(table: &SlotTable) -> bool {
+    (0..SLOTS as u16).all(|slot| matches!(table.owner(slot), Owner::Node(0)))
+}
+
 /// Returns whether the same node has all slots in two tables, with no other table between them.
 fn stays_on_one_node(old: &SlotTable, new: &SlotTable) -> bool {
-    let has_all = |table: &SlotTable| {
-        (0..SLOTS as u16).all(|slot| matches!(table.owner(slot), Owner::Node(0)))
-    };
-    new.epoch() <= old.epoch() + 1 && has_all(old) && has_all(new) && key(old, 0) == key(new, 0)
+    new.epoch() <= old.epoch() + 1
+        && is_on_first_node(old)
+        && is_on_first_node(new)
+        && key(old, 0) == key(new, 0)
 }
 
 impl Routes {
     /// Routes without any nodes.
     pub(crate) fn nothing() -> Self {
-        Routes { table: Arc::new(SlotTable::nothing()), links: Vec::new(), next: None }
+        Routes {
+            table: Arc::new(SlotTable::nothing()),
+            links: Vec::new(),
+            next: None,
+            number: NonZeroU16::MIN,
+            sole: None,
+        }
     }
 
     /// Returns the table.
@@ -112,14 +131,17 @@ impl Routes {
                     [Proto::Resp2, Proto::Resp3].map(|proto| connect(&control, proto, class))
                 };
                 let fast = of(Class::Fast);
-                let [slow, large] = [Class::Slow, Class::Large].map(|class| match tracker {
-                    Some(_) => fast.clone(),
-                    None => of(class),
-                });
+                let [reads, slow, large] =
+                    [Class::Reads, Class::Slow, Class::Large].map(|class| match tracker {
+                        Some(_) => fast.clone(),
+                        None => of(class),
+                    });
                 let blocked = BlockedLink::new(control.clone());
                 let parts = ParticipantLink::new(control.clone());
                 Links {
+                    local: control.local(),
                     fast,
+                    reads,
                     slow,
                     large,
                     blocked,
@@ -142,7 +164,7 @@ impl Routes {
             // This link also shows whether the node is up; the others connect on demand.
             match tracker {
                 None => links.fast[0].ensure_started(),
-                Some(tracker) if tracker.broadcasts => {
+                Some(tracker) if tracker.broadcasts && links.local.is_none() => {
                     links.fast[usize::from(tracker.proto == Proto::Resp3)].ensure_started();
                 }
                 Some(_) => {}
@@ -150,6 +172,11 @@ impl Routes {
             self.links.push(links);
         }
         links.values().for_each(Links::retire);
+        self.number = self.number.checked_add(1).unwrap_or(NonZeroU16::MIN);
+        self.sole = match &self.links[..] {
+            [only] => only.local.filter(|_| is_on_first_node(&self.table)),
+            _ => None,
+        };
         // No node will report changes of keys that have moved.
         if let Some(tracker) = tracker
             && !old.nodes().is_empty()
@@ -207,6 +234,12 @@ impl Routes {
 
     pub(crate) fn awaits_any_takeover(&self) -> bool {
         (0..self.links.len()).any(|node| self.awaits_takeover(node))
+    }
+
+    /// Returns the index of a node among the local ones, if it is one.
+    #[inline]
+    pub(crate) fn local(&self, node: usize) -> Option<usize> {
+        self.links[node].local
     }
 
     /// Returns the control link to a node.

@@ -27,8 +27,10 @@ use crate::coordinator::backend::handshake::exchange;
 use crate::coordinator::backend::side::Side;
 use crate::resp::Proto;
 use crate::resp::Socket;
+use crate::resp::raw::int;
 use crate::resp::raw::{is_busy, text};
 use crate::server::Server;
+use crate::state::Shortcut;
 use crate::state::{
     INVALIDATIONS, Subscription, Topic, Unconfirmed, colocation, is_like_events, is_of_each_node,
     is_of_events,
@@ -39,6 +41,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -202,6 +205,25 @@ fn sources(routes: &Routes, subscription @ (_, name): &Subscription) -> Range<us
     routes.owner(slot_of(name)).map_or(0..0, |node| node..node + 1)
 }
 
+/// Delivers a message to the subscribers, and returns their number. `body` is what follows [`Topic::head`].
+fn forward(server: &Server, topic: Topic, body: &[u8]) -> Option<u64> {
+    let name = text(body)?;
+    let channel = match topic {
+        Topic::Pattern => text(&body[name.as_ptr_range().end.addr() - body.as_ptr().addr() + 2..])?,
+        _ => name,
+    };
+    // Only this coordinator says who the master is.
+    if channel == SWITCH_MASTER && topic != Topic::Shard && is_sentinel(server) {
+        return Some(0);
+    }
+    Some(server.relayed.forward(topic, name, body))
+}
+
+#[cold]
+fn is_sentinel(server: &Server) -> bool {
+    server.store.is_none() && !server.config.text_of(Setting::SentinelMasterName).trim().is_empty()
+}
+
 /// A client that waits for nodes to confirm its subscriptions. It is notified when the last reference is dropped.
 struct Confirmation(Option<oneshot::Sender<()>>);
 
@@ -360,6 +382,11 @@ impl Line {
             // Messages could not be distinguished from replies.
             bail!("it refuses RESP3: {}", String::from_utf8_lossy(&hello).trim_end());
         }
+        if let Some(index) = self.side.control.local()
+            && let Some(id) = int(&exchange(&mut stream, &[vec![b"CLIENT", b"ID"]]).await?[0])
+        {
+            self.open_shortcut(&self.server.local_nodes()[index], id as u64);
+        }
         let mut socket = Socket::new(stream);
         loop {
             self.side.turn(&mut socket, |subscription| self.repeat(subscription)).await?;
@@ -386,24 +413,21 @@ impl Line {
     fn deliver(&self, message: &[u8]) -> Option<u64> {
         let split = |topic: Topic| Some((topic, message.strip_prefix(topic.head(Proto::Resp3))?));
         let (topic, body) = Topic::ALL.into_iter().find_map(split)?;
-        let name = text(body)?;
-        let channel = match topic {
-            Topic::Pattern => {
-                text(&body[name.as_ptr_range().end.addr() - body.as_ptr().addr() + 2..])?
-            }
-            _ => name,
-        };
-        // Only this coordinator says who the master is.
-        if channel == SWITCH_MASTER && topic != Topic::Shard && self.is_sentinel() {
-            return Some(0);
-        }
-        Some(self.server.relayed.forward(topic, name, body))
+        forward(&self.server, topic, body)
     }
 
-    #[cold]
-    fn is_sentinel(&self) -> bool {
-        self.server.store.is_none()
-            && !self.server.config.text_of(Setting::SentinelMasterName).trim().is_empty()
+    /// Lets a local node deliver its messages itself, which saves the way through the connection with this id.
+    fn open_shortcut(&self, node: &Arc<Server>, client: u64) {
+        let (server, source, is_closed) =
+            (self.server.clone(), Arc::downgrade(node), AtomicBool::new(false));
+        let deliver = move |topic, body: &[u8]| {
+            // Only the connection can hold messages back for a standby or a log, and no later one may overtake those.
+            if source.upgrade().is_none_or(|node| node.replication.is_holding()) {
+                is_closed.store(true, Relaxed);
+            }
+            if is_closed.load(Relaxed) { None } else { forward(&server, topic, body) }
+        };
+        node.channels.set_shortcut(Shortcut { client, deliver: Box::new(deliver) });
     }
 
     /// Handles the reply to the oldest request.

@@ -27,7 +27,7 @@ fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
         blocked,
         db: 0,
         is_internal: false,
-        recipient: Recipient::Client(Weak::new(), 0),
+        recipient: Recipient::Client { replies: Weak::new(), place: 0, coordinator: None },
         stand_in: OnceCell::new(),
         ends_at: None,
         first_ns: 0,

@@ -181,10 +181,14 @@ impl<S: Service> Connection<S> {
         progress.end = end;
         // Later requests see the time after a possibly slow one.
         progress.now = worker.server.wall.ms(end);
-        self.stats.executed(found.id, count, ns, failed.into());
-        if worker.server.may_be_slow(ns) {
+        let node = Self::FORWARDS.then(|| worker.nodes.count(found.id, count, ns)).flatten();
+        if node.is_none() {
+            self.stats.executed(found.id, count, ns, failed.into());
+        }
+        let server = node.unwrap_or(&worker.server);
+        if server.may_be_slow(ns) {
             let args = self.decoder.args(&self.input[latest.at..], &latest.decoded);
-            worker.server.note_slow(ns, found.id, args, &self.session.client);
+            server.note_slow(ns, found.id, args, &self.session.client);
         }
         // Avoid the division, which would be the slowest part of this.
         if count == 1 { ns } else { ns / count }

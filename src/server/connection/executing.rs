@@ -12,6 +12,7 @@ use crate::server::dispatch::{
 };
 use crate::server::metadata;
 use crate::spec::Route;
+use crate::state::Exposure;
 use crate::state::ReplyMode;
 use crate::stats::Timestamp;
 
@@ -93,9 +94,14 @@ impl<S: Service> Connection<S> {
             self.session.close_unread();
             return false;
         }
+        if Self::FORWARDS {
+            let is_read =
+                |request: &Request| request.found.is_some_and(|it| it.row.is_plain_read());
+            self.session.in_flight.only_reads = batch.iter().all(is_read);
+        }
         let was_protected = worker.server.replication.is_protected();
         let executed = self.execute_each(&worker, &mut held, batch, progress, waits);
-        if progress.last.is_some() {
+        if !Self::FORWARDS && progress.last.is_some() {
             self.note_exposure(batch, was_protected);
         }
         if progress.untimed > 0 {
@@ -230,7 +236,9 @@ impl<S: Service> Connection<S> {
             }
             let found = request.found.filter(|_| outcome != Outcome::Refused);
             if is_seen || self.session.listens {
-                if let Some(found) = found {
+                // A script that has run has shown itself, ahead of its calls.
+                let is_done = matches!(outcome, Outcome::Done { .. });
+                if let Some(found) = found.filter(|it| !is_done || it.row.run.runs.is_none()) {
                     server.show(&self.session, &found.row.spec, args);
                 }
                 if outcome != Outcome::UnderWay {
@@ -257,6 +265,9 @@ impl<S: Service> Connection<S> {
     pub(super) fn execute(&mut self) -> bool {
         // This must happen even without input, because requests that were read ahead are only taken afterwards.
         if self.gate == Gate::UntilAnswered {
+            if Self::FORWARDS && std::mem::take(&mut self.replies.borrow_mut().is_handed_back) {
+                self.session.exposure = Exposure::default();
+            }
             if self.replies.borrow().waiting() > 0 {
                 return false;
             }

@@ -1,75 +1,55 @@
-//! Holds the output of a node until its standby and its log have all that the output may reveal. Requests are executed meanwhile.
+//! Holds output back until the standby and the log of a node have all that the output may reveal. Requests are executed
+//! meanwhile. This serves the connections of a node, and those of a coordinator whose local nodes execute their requests.
 //!
-//! Output is tagged with a round of the journal before its first write. It stays among the ready replies, so it counts as
-//! memory of its client, and the connection neither moves nor lets the attendant reply.
+//! Requests note in their session what they expose. Before new output is written, it gets a *hold* for each round of the
+//! journal that it needs: no byte from there on leaves until that round is confirmed. The output stays among the ready
+//! replies, so it counts as memory of its client, and the connection neither moves nor lets the attendant reply.
 
 use super::Connection;
 use super::batch::Request;
-use crate::command::{Found, Lock, Route, flag};
 use crate::server::dispatch::Service;
+use crate::server::local::LocalNode;
+use crate::state::Exposure;
 use crate::state::durability::replication::{Keeper, Outflow, Verdict};
+use smallvec::SmallVec;
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::io;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::Waker;
 
-/// What untagged output may reveal, as bits. Without any, it only waits for earlier output.
-pub(super) mod exposure {
-    /// Changes that are in the journal.
-    pub(crate) const READS: u8 = 1;
-    /// Changes of a request that another worker is still executing.
-    pub(crate) const PUSHED: u8 = 2;
-    /// Writes that `min-replicas-to-write` has admitted.
-    pub(crate) const WRITES: u8 = 4;
-    /// Those writes belong to a blocked client, and may never happen.
-    pub(crate) const BLOCKED: u8 = 8;
-    /// What other nodes count on, even after a power cut.
-    pub(crate) const DURABLE: u8 = 16;
-}
-
-/// Output that waits for a round.
 struct Hold {
+    /// The number of ready bytes before it.
+    start: usize,
+    outflow: Arc<Outflow>,
     round: u64,
-    bytes: usize,
     needs_standby: bool,
 }
 
-/// The tagged output of a connection, by [`Keeper`].
 #[derive(Default)]
-pub(super) struct Held([Option<Holds>; 2]);
-
-impl Held {
-    pub(super) fn note_written(&mut self, bytes: usize) {
-        self.0.iter_mut().flatten().for_each(|holds| holds.released -= bytes);
-    }
-}
-
-struct Holds {
-    outflow: Arc<Outflow>,
-    /// The bytes before the first hold, which may be written.
-    released: usize,
-    queue: VecDeque<Hold>,
+pub(super) struct Holds {
+    /// In the order of their starts.
+    all: SmallVec<[Hold; 2]>,
+    /// So many ready bytes have all holds that they need.
+    covered: usize,
 }
 
 impl Holds {
-    /// Releases the output whose rounds are decided. Fails if some must never be sent.
-    fn release(&mut self) -> io::Result<()> {
-        while let Some(hold) = self.queue.front() {
-            match self.outflow.verdict(hold.round) {
-                None => break,
-                Some(Verdict::Lost) => return Err(unconfirmed()),
-                Some(Verdict::Revoked) if hold.needs_standby => return Err(unconfirmed()),
-                Some(_) => self.released += hold.bytes,
-            }
-            self.queue.pop_front();
-        }
-        Ok(())
+    pub(super) fn note_written(&mut self, bytes: usize) {
+        self.covered -= bytes;
+        self.all.iter_mut().for_each(|hold| hold.start -= bytes);
     }
 
-    fn held(&self) -> usize {
-        self.queue.iter().map(|hold| hold.bytes).sum()
+    /// Removes the holds whose rounds are decided. Fails if some output must never be sent.
+    fn release(&mut self) -> io::Result<()> {
+        let mut is_lost = false;
+        self.all.retain(|hold| {
+            let verdict = hold.outflow.verdict(hold.round);
+            is_lost |= verdict == Some(Verdict::Lost)
+                || verdict == Some(Verdict::Revoked) && hold.needs_standby;
+            verdict.is_none()
+        });
+        if is_lost { Err(unconfirmed()) } else { Ok(()) }
     }
 }
 
@@ -84,71 +64,63 @@ struct Group {
     wakers: RefCell<Vec<Waker>>,
 }
 
-/// The latest group of a worker. One task waits for it, since each wake by another thread is a system call. That task
-/// also asks for the round, after the connections that are ready now have added to it.
+/// The groups of a worker. One task waits for each, since each wake by another thread is a system call. That task also
+/// asks for the round, after the connections that are ready now have added to it.
 #[derive(Default)]
-pub(super) struct Waiting(RefCell<Weak<Group>>);
+pub(super) struct Waiting(RefCell<Vec<Weak<Group>>>);
 
 impl Waiting {
     fn add(&self, outflow: &Arc<Outflow>, round: u64, waker: &Waker) {
-        let latest = self.0.borrow().upgrade();
-        match latest.filter(|group| group.round == round && Arc::ptr_eq(&group.outflow, outflow)) {
-            Some(group) => group.wakers.borrow_mut().push(waker.clone()),
-            None => {
-                let wakers = RefCell::new(vec![waker.clone()]);
-                let group = Rc::new(Group { outflow: outflow.clone(), round, wakers });
-                self.0.replace(Rc::downgrade(&group));
-                tokio::task::spawn_local(async move {
-                    group.outflow.wait(round).await;
-                    group.wakers.take().into_iter().for_each(Waker::wake);
-                });
-            }
+        let mut groups = self.0.borrow_mut();
+        let is_same =
+            |group: &Rc<Group>| group.round == round && Arc::ptr_eq(&group.outflow, outflow);
+        if let Some(group) = groups.iter().rev().filter_map(Weak::upgrade).find(is_same) {
+            return group.wakers.borrow_mut().push(waker.clone());
         }
+        let wakers = RefCell::new(vec![waker.clone()]);
+        let group = Rc::new(Group { outflow: outflow.clone(), round, wakers });
+        groups.retain(|group| group.strong_count() > 0);
+        groups.push(Rc::downgrade(&group));
+        tokio::task::spawn_local(async move {
+            group.outflow.wait(round).await;
+            group.wakers.take().into_iter().for_each(Waker::wake);
+        });
     }
 }
 
-fn may_write(found: Found) -> bool {
-    let row = found.row;
-    row.flags & (flag::WRITE | flag::TXN_STEP) != 0
-        || row.route == Route::Transaction
-        || (row.run.runs.is_some() && !row.has(flag::READONLY))
-}
-
-/// Returns whether a reply may depend on keys or functions. Logins, heartbeats and diagnostics do not.
-#[inline]
-fn may_reveal(found: Found) -> bool {
-    let row = found.row;
-    row.flags & (flag::READONLY | flag::READS_ALL | flag::REPLICAS) != 0
-        || may_write(found)
-        || !row.keys.is_none()
-        || (row.lock != Lock::None && row.flags & (flag::LOADING | flag::ALLOW_BUSY) == 0)
-        || matches!(found.full_name, "function|list" | "function|dump")
-}
-
 impl<S: Service> Connection<S> {
-    /// Records what the replies to a batch may reveal, of which not all requests were refused.
+    /// At a node, records what the replies to a batch may reveal, of which not all requests were refused.
     #[inline(always)]
     pub(super) fn note_exposure(&mut self, batch: &[Request], was_protected: bool) {
-        let server = &self.worker.server;
-        if self.session.needs_sync {
-            self.session.needs_sync = false;
-            self.exposure |= exposure::READS | exposure::DURABLE;
+        // Holding may begin before the replies are ready.
+        let is_free = !was_protected && !self.worker.server.replication.is_holding();
+        self.session.exposure.bits |=
+            if is_free { Exposure::READS } else { self.exposure_of(batch, was_protected) };
+    }
+
+    #[inline(never)]
+    fn exposure_of(&self, batch: &[Request], was_protected: bool) -> u8 {
+        let mut bits = if self.session.is_import() { Exposure::READS } else { 0 };
+        let node = &self.worker.nodes.all()[0];
+        for request in batch {
+            let args = || self.decoder.args(&self.input[request.at..], &request.decoded);
+            bits |= request
+                .found
+                .map_or(0, |found| node.exposure(found, args, request.route_key, was_protected));
         }
-        if !was_protected && !server.replication.is_holding() {
-            // Holding may begin before the replies are ready.
-            self.exposure |= exposure::READS;
-            return;
-        }
-        let commands = || batch.iter().filter_map(|request| request.found);
-        if commands().any(may_reveal) || self.session.is_import() {
-            self.exposure |= exposure::READS;
-        }
-        if server.config.min_replicas_to_write() > 0
-            && (was_protected || server.replication.is_protected())
-            && commands().any(may_write)
-        {
-            self.exposure |=
-                exposure::WRITES | if self.is_blocked() { exposure::BLOCKED } else { 0 };
+        bits | if bits & Exposure::WRITES != 0 && self.is_blocked() { Exposure::BLOCKED } else { 0 }
+    }
+
+    /// At a coordinator, asks for the rounds at once: the replies may be behind those that other nodes still owe.
+    #[inline(always)]
+    pub(super) fn hold_early(&mut self, waker: &Waker) -> io::Result<()> {
+        let exposure = self.session.exposure;
+        let is_behind =
+            || self.replies.borrow().waiting() > 0 && !exposure.has(Exposure::UNDER_WAY);
+        if exposure.bits != 0 && (is_behind() || self.session.is_paused()) {
+            self.add_holds(waker)
+        } else {
+            Ok(())
         }
     }
 
@@ -158,101 +130,92 @@ impl<S: Service> Connection<S> {
     /// Some of these bytes must never be written, since the standby or the disk may lack what they reveal.
     #[inline(always)]
     pub(super) fn hold(&mut self, ready: usize, waker: &Waker) -> io::Result<usize> {
-        let exposed = self.exposure;
-        if self.replies.borrow().waiting() == 0 {
-            self.exposure = 0;
-        }
-        let replication = &self.worker.server.replication;
-        let is_free = match &mut self.holds {
-            _ if exposed > exposure::READS => false,
-            None => !replication.is_holding(),
-            Some(held) => {
-                let is_free = |keeper: Keeper| match &held.0[keeper as usize] {
-                    None => !replication.is_holding_for(keeper),
-                    Some(Holds { outflow, queue, .. }) => {
-                        queue.is_empty() && !outflow.is_behind() && !outflow.is_over()
-                    }
-                };
-                let is_free = Keeper::ALL.into_iter().all(is_free);
-                held.0.iter_mut().flatten().filter(|_| is_free).for_each(|it| it.released = ready);
-                is_free
-            }
+        let bits = self.session.exposure.bits;
+        let is_free = || {
+            !Self::FORWARDS
+                && bits == Exposure::READS
+                && !self.worker.server.replication.is_holding()
         };
-        if is_free { Ok(0) } else { self.tag_all(ready, exposed, waker) }
+        if self.holds.is_none() && (is_free() || bits == 0) {
+            Ok(0)
+        } else {
+            self.update_holds(ready, waker)
+        }
     }
 
     #[inline(never)]
-    fn tag_all(&mut self, ready: usize, exposed: u8, waker: &Waker) -> io::Result<usize> {
-        let mut held = self.holds.take();
-        let mut fresh = Held::default();
-        let Held([standby, log]) = held.as_deref_mut().unwrap_or(&mut fresh);
-        let of_log = exposed & !(exposure::WRITES | exposure::BLOCKED);
-        let bytes = self.tag((Keeper::Standby, standby), ready, exposed, waker)?;
-        let bytes = self.tag((Keeper::Log, log), ready, of_log, waker)?.max(bytes);
-        let is_waiting = [&*standby, &*log].into_iter().flatten().any(|it| !it.queue.is_empty());
-        self.session.client.connection_state.note_holding(is_waiting);
-        if standby.is_some() || log.is_some() {
-            self.holds = Some(held.unwrap_or_else(|| Box::new(fresh)));
+    fn update_holds(&mut self, ready: usize, waker: &Waker) -> io::Result<usize> {
+        if self.session.exposure.bits != 0
+            && self.holds.as_ref().is_none_or(|it| ready > it.covered)
+        {
+            self.add_holds(waker)?;
         }
-        Ok(bytes)
+        let (Some(holds), client) = (&mut self.holds, &self.session.client) else { return Ok(0) };
+        // The replies of a client that was killed may have been dropped.
+        if client.is_killed() || ready < holds.covered {
+            return Err(unconfirmed());
+        }
+        holds.covered = ready;
+        holds.release()?;
+        client.connection_state.note_holding(!holds.all.is_empty());
+        Ok(holds.all.first().map_or(0, |hold| ready - hold.start))
     }
 
-    fn tag(
-        &self,
-        (keeper, place): (Keeper, &mut Option<Holds>),
-        ready: usize,
-        exposed: u8,
+    /// Holds the output that is not covered yet, and all that follows it.
+    fn add_holds(&mut self, waker: &Waker) -> io::Result<()> {
+        let (exposure, worker) = (self.session.exposure, self.worker.clone());
+        let is_under_way = !Self::FORWARDS || exposure.has(Exposure::UNDER_WAY);
+        if !is_under_way || self.replies.borrow().waiting() == 0 {
+            self.session.exposure = Exposure::default();
+        }
+        let mut nodes =
+            worker.nodes.all().iter().filter(|it| !Self::FORWARDS || exposure.nodes & it.bit != 0);
+        nodes.try_for_each(|node| self.hold_for(node, exposure, waker))
+    }
+
+    fn hold_for(&mut self, node: &LocalNode, exposure: Exposure, waker: &Waker) -> io::Result<()> {
+        let needs_standby = exposure.has(Exposure::WRITES);
+        match node.awaited(Keeper::Standby) {
+            Some(outflow) => self.add_hold(&outflow, exposure, needs_standby, waker),
+            None if needs_standby && !exposure.has(Exposure::BLOCKED) => return Err(unconfirmed()),
+            None => {}
+        }
+        let promised =
+            exposure.has(Exposure::DURABLE).then(|| node.server.log.promised()).flatten();
+        if let Some(outflow) = promised.as_ref().or(node.awaited(Keeper::Log).as_deref()) {
+            self.add_hold(outflow, exposure, false, waker);
+        }
+        Ok(())
+    }
+
+    fn add_hold(
+        &mut self,
+        outflow: &Arc<Outflow>,
+        exposure: Exposure,
+        needs_standby: bool,
         waker: &Waker,
-    ) -> io::Result<usize> {
-        let (server, client, mut released) = (&self.worker.server, &self.session.client, 0);
-        let is_durable = keeper == Keeper::Log && exposed & exposure::DURABLE != 0;
-        let must_wait = is_durable || server.replication.is_holding_for(keeper);
-        // A log goes on when output no longer has to wait for it.
-        let is_done =
-            |holds: &mut Holds| holds.outflow.is_over() || !must_wait && holds.queue.is_empty();
-        if let Some(mut holds) = place.take_if(is_done) {
-            holds.release()?;
-            released = holds.released;
-        }
-        if place.is_none() {
-            let outflow =
-                if is_durable { server.log.promised() } else { server.replication.awaited(keeper) };
-            *place = outflow.map(|outflow| Holds { outflow, released, queue: VecDeque::new() });
-        }
-        let Some(holds) = place else {
-            let has_written = exposed & (exposure::WRITES | exposure::BLOCKED) == exposure::WRITES;
-            return if has_written { Err(unconfirmed()) } else { Ok(0) };
+    ) {
+        let round = if exposure.has(Exposure::PUSHED) {
+            outflow.rounds.mark()
+        } else {
+            outflow.rounds.changed()
         };
-        // The replies of a client that was killed may have been dropped.
-        let untagged = ready.checked_sub(holds.released + holds.held());
-        let bytes = untagged.filter(|_| !client.is_killed()).ok_or_else(unconfirmed)?;
-        if bytes > 0 {
-            let round = match exposed {
-                0 => 0,
-                _ if !must_wait && keeper == Keeper::Log => 0,
-                _ if exposed & exposure::PUSHED != 0 => holds.outflow.rounds.mark(),
-                _ => holds.outflow.rounds.changed(),
-            };
-            let needs_standby = exposed & exposure::WRITES != 0;
-            match holds.queue.back_mut().filter(|last| last.round >= round) {
-                Some(last) => {
-                    last.bytes += bytes;
-                    last.needs_standby |= needs_standby;
-                }
-                None => {
-                    holds.queue.push_back(Hold { round, bytes, needs_standby });
-                    if holds.outflow.verdict(round).is_none() {
-                        self.worker.waiting.add(&holds.outflow, round, waker);
-                    }
-                }
+        if outflow.verdict(round) == Some(Verdict::Acknowledged) {
+            return;
+        }
+        let holds = self.holds.get_or_insert_default();
+        match holds.all.iter_mut().find(|it| it.round == round && Arc::ptr_eq(&it.outflow, outflow))
+        {
+            Some(same) => same.needs_standby |= needs_standby,
+            None => {
+                holds.all.push(Hold {
+                    start: holds.covered,
+                    outflow: outflow.clone(),
+                    round,
+                    needs_standby,
+                });
+                self.worker.waiting.add(outflow, round, waker);
             }
         }
-        holds.release()?;
-        debug_assert_eq!(holds.released + holds.held(), ready, "output without a tag");
-        debug_assert!(
-            holds.queue.iter().is_sorted_by(|a, b| a.round < b.round),
-            "holds out of order"
-        );
-        Ok(ready - holds.released)
     }
 }

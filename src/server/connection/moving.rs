@@ -5,12 +5,14 @@
 //! the input that is not executed yet. Monitors, paused connections and closing ones stay where they are.
 
 use super::Connection;
+use super::Gate;
 use super::worker::Worker;
 use crate::config::Setting;
 use crate::server::dispatch::Service;
 use crate::server::export::Job;
 use crate::server::handle::{Arrival, Moving};
 use crate::server::standby::Inflow;
+use crate::state::ReplyMode;
 use crate::state::TOO_MANY_CLIENTS;
 use std::any::Any;
 use std::io::IoSlice;
@@ -180,6 +182,15 @@ impl<S: Service> Future for Serving<S> {
         let socket = control.as_ref().map(|client| client.connection_state.lock_socket());
         connection.take_partial();
         let Poll::Ready(ended) = connection.turn(cx) else {
+            if Connection::<S>::FORWARDS {
+                // The attendant's replies must not overtake those that nodes owe.
+                let Connection { session, replies, gate, .. } = &*connection;
+                let is_waiting = replies.borrow().waiting() > 0 || *gate != Gate::Open;
+                session
+                    .client
+                    .connection_state
+                    .reserve(is_waiting || session.reply_mode != ReplyMode::On);
+            }
             // An interrupted turn continues soon, so it keeps its buffers.
             if !std::mem::take(&mut connection.interrupted) {
                 connection.settle();

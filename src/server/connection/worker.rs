@@ -8,6 +8,7 @@ use super::pause::Throttled;
 use crate::server::coalesce::Coalescer;
 use crate::server::dispatch::Service;
 use crate::server::handle::{Arrival, Moving, WorkerHandle};
+use crate::server::local::LocalNodes;
 use crate::state::Server;
 use crate::stats::WorkerStats;
 use std::cell::RefCell;
@@ -23,6 +24,7 @@ pub(in crate::server) struct Worker<S> {
     /// The handles of all workers.
     pub(super) handles: Arc<[WorkerHandle]>,
     pub(super) service: S,
+    pub(super) nodes: Rc<LocalNodes>,
     pub(super) stats: Arc<WorkerStats>,
     /// The read buffer, used by one connection at a time; idle ones hold none.
     pub(super) read_buffer: RefCell<Vec<u8>>,
@@ -43,10 +45,12 @@ impl<S: Service> Worker<S> {
         index: usize,
         handles: Arc<[WorkerHandle]>,
         service: S,
+        nodes: Rc<LocalNodes>,
     ) -> Rc<Self> {
         Rc::new(Worker {
             stats: server.stats.worker(index).clone(),
             service,
+            nodes,
             index,
             handles,
             server,

@@ -1,12 +1,11 @@
 //! Writes the replies of a connection.
 
-use super::holding::exposure;
 use super::{Connection, Gate};
 use crate::config::Setting;
 use crate::resp::Output;
 use crate::server::dispatch::Service;
 use crate::server::{metadata, moderation};
-use crate::state::ReplyMode;
+use crate::state::{Exposure, ReplyMode};
 use crate::stats::{Timestamp, add};
 use smallvec::SmallVec;
 use std::io::{self, IoSlice};
@@ -124,7 +123,10 @@ impl<S: Service> Connection<S> {
             // An invalidation must follow the values that EXEC has read.
             return;
         }
-        self.exposure |= exposure::PUSHED;
+        // What a coordinator pushes has been held at its node, or only invalidates keys.
+        if !Self::FORWARDS {
+            self.session.exposure.bits |= Exposure::PUSHED;
+        }
         // In Redis the output of MONITOR counts as replies, whereas messages do not.
         if self.session.reply_mode == ReplyMode::Off && self.session.is_monitoring() {
             client.take_pushed(&mut Output::default());

@@ -250,7 +250,12 @@ impl Purge {
             stats,
             pending: &mut self.pending,
         };
-        match service.execute(held, &mut inner, found, &args, service.route_key(found, args)) {
+        // Only a link holds these replies back until a standby or a log has the changes.
+        inner.session.in_flight.needs_links = true;
+        let outcome =
+            service.execute(held, &mut inner, found, &args, service.route_key(found, args));
+        call.session.in_flight.needs_links = false;
+        match outcome {
             Outcome::Wait => return Ok(false),
             Outcome::Refused => {
                 stats.rejected(found.id);

@@ -142,11 +142,6 @@ impl Server {
         let refusal = Refusal { reason, context, object: cut(object), user: cut(user) };
         let client = cut(client.describe(now, self.commands).as_bytes());
         // A node refuses the calls of scripts, but the clients of a server read ACL LOG at its coordinator.
-        self.own_coordinator()
-            .as_deref()
-            .unwrap_or(self)
-            .denials
-            .lock()
-            .note(refusal, client, now, most);
+        self.own_coordinator().unwrap_or(self).denials.lock().note(refusal, client, now, most);
     }
 }

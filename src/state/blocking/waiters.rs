@@ -212,6 +212,18 @@ impl Waiters {
         })
     }
 
+    /// Returns whether coordinators wait for notifications about a key.
+    pub(crate) fn has_notices(&self, key: &[u8]) -> bool {
+        let mut last = None;
+        while let Some((position, _)) = self.next(key, last.as_ref()) {
+            if matches!(position.need(), Need::Notice(_)) {
+                return true;
+            }
+            last = Some(position.behind_same_interest());
+        }
+        false
+    }
+
     /// Returns whether all `elements` of a key are for clients of coordinators that were notified, or have waited longer
     /// than the request at a position. The caller must hold the lock of the key's shard.
     pub(crate) fn is_behind_notices(&self, position: &Position, elements: usize) -> bool {

@@ -1,5 +1,6 @@
 //! The session state of a connection.
 
+pub(crate) mod exposure;
 pub(crate) mod order;
 pub(crate) mod queue;
 pub(crate) mod watching;
@@ -7,13 +8,14 @@ pub(crate) mod watching;
 use crate::cluster::Challenge;
 use crate::journal::Receiver;
 use crate::resp::{Args, Error, Proto};
-use crate::spec::{LinkClass, Spec, flag};
+use crate::spec::{Class, Spec, flag};
 use crate::state::auth::access::may_listen;
 use crate::state::auth::logins::FAILURES_MAX;
 use crate::state::{
     Caching, Client, LeaseGate, Queue, Server, Subscriptions, Topic, User, Watching,
 };
 use crate::stats::now_us;
+use exposure::Exposure;
 use order::{InFlight, Trial};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -99,8 +101,9 @@ pub struct Session {
     pub(crate) reads_replicas: bool,
     /// What REPLCONF has set for SYNC, as bits.
     pub(crate) sync_options: u8,
-    /// The replies to the current batch wait for the log.
-    pub(crate) needs_sync: bool,
+    pub(crate) exposure: Exposure,
+    /// See [`Session::is_local`].
+    is_local: bool,
     monitoring: bool,
     /// On a coordinator: shows it the commands of other coordinators' clients, until this is dropped.
     relays: Option<Box<oneshot::Sender<()>>>,
@@ -110,7 +113,7 @@ pub struct Session {
     /// For a coordinator's link: the gate for each batch. It outlasts `peer`, so that RESET does not lift the lease.
     gate: Option<Arc<LeaseGate>>,
     /// On a coordinator: pending replies come from links of this class.
-    pub(crate) link_class: LinkClass,
+    pub(crate) link_class: Class,
     /// On a coordinator: pending replies come from the client's own links (CLIENT TRACKING).
     pub(crate) uses_own_links: bool,
     /// Whether to close the connection after all replies have been sent.
@@ -153,14 +156,15 @@ impl Session {
             in_flight: InFlight::default(),
             expects_debugger: false,
             sync_options: 0,
-            needs_sync: false,
+            exposure: Exposure::default(),
+            is_local: server.store.is_none(),
             reads_replicas: false,
             monitoring: false,
             relays: None,
             subscriptions: None,
             listens: false,
             gate: None,
-            link_class: LinkClass::Fast,
+            link_class: Class::Fast,
             uses_own_links: false,
             closing: false,
         }
@@ -215,7 +219,7 @@ impl Session {
     pub(crate) fn stop_tracking(&mut self, server: &Server) {
         if self.caching.take().is_some() {
             self.client.note_tracking(0, 0);
-            server.tracking.remove(self.client.id);
+            server.for_each_local(|member| member.tracking.remove(self.client.id));
         }
     }
 
@@ -238,6 +242,18 @@ impl Session {
     /// Returns whether the client has proved to be a coordinator of this node's cluster.
     pub fn is_internal(&self) -> bool {
         matches!(self.peer, Peer::Member | Peer::Copier(_))
+    }
+
+    /// Returns whether a node that executes its request does so for a client of the local coordinator.
+    #[inline(always)]
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    /// Returns whether a coordinator has chosen the node for its request, so that the limits of Redis Cluster do not apply.
+    #[inline(always)]
+    pub(crate) fn is_routed(&self) -> bool {
+        self.is_local || self.is_internal()
     }
 
     /// Returns whether it copies keys of slots that are moving to this node.
@@ -577,14 +593,15 @@ impl Session {
 impl Server {
     /// Shows an executed command to monitors.
     pub(crate) fn show(&self, session: &Session, spec: &Spec, args: Args<'_>) {
-        if self.monitors.is_empty() {
+        let monitors = &self.home_of(session).monitors;
+        if monitors.is_empty() {
             return;
         }
         if spec.has(flag::SKIP_MONITOR) && self.store.is_none() {
-            // A node runs the script, and its handler there shows the request only to the monitors of that node.
+            // The script has taken a link, and its handler shows the request only to the monitors of its node.
             return self.show_from(&session.client.addr, session.db(), spec, args);
         }
-        self.monitors.show((&session.client, session.db()), spec, args, now_us);
+        monitors.show((&session.client, session.db()), spec, args, now_us);
     }
 
     /// Shows a command to monitors. `from` is the address of a client that runs a script, or "lua" for the script.
@@ -599,6 +616,8 @@ impl Server {
     /// Makes the replies of a session wait until the logs of this node and its standby are synced, whatever their policy.
     pub(crate) fn reply_durably(&self, session: &mut Session) {
         self.replication.demand_sync();
-        session.needs_sync |= self.log.promised().is_some();
+        if self.log.promised().is_some() {
+            session.exposure.bits |= Exposure::DURABLE;
+        }
     }
 }

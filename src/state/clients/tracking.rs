@@ -7,6 +7,7 @@ use crate::spec::{Group, Spec, flag};
 use crate::store::{Events, Interest};
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,6 +28,8 @@ pub struct Follower {
     pub(crate) takes_pushes: bool,
     /// The client that it redirects to has disconnected.
     pub(crate) is_broken: AtomicBool,
+    /// On a coordinator: the client has been told that all keys may have changed, and has sent no request since.
+    pub(crate) knows_nothing: Option<AtomicBool>,
 }
 
 impl Follower {
@@ -50,6 +53,18 @@ impl Follower {
         if !own.is_empty() {
             self.send(Some(&own));
         }
+    }
+
+    /// Notifies the client that any key may have changed. A coordinator's client would hear of a flush from each node.
+    pub(crate) fn invalidate_once(&self) {
+        if !self.knows_nothing.as_ref().is_some_and(|it| it.swap(self.prefixes.is_none(), SeqCst)) {
+            self.invalidate(None);
+        }
+    }
+
+    /// Records that the client is about to read keys.
+    pub(crate) fn note_request(&self) {
+        self.knows_nothing.iter().for_each(|it| it.store(false, SeqCst));
     }
 
     fn send(&self, keys: Option<&[&[u8]]>) {
@@ -198,6 +213,10 @@ impl Tracking {
 
     /// Adds a client, or replaces its options.
     pub(crate) fn set(&self, follower: Arc<Follower>) {
+        // Earlier changes do not concern a client that a coordinator adds between two requests.
+        if follower.knows_nothing.is_some() {
+            self.send_invalidations();
+        }
         let mut followers = lock(&self.followers);
         let number = Tracking::number(follower.client.id);
         if follower.prefixes.is_some() {
@@ -209,11 +228,17 @@ impl Tracking {
         self.count(&followers);
     }
 
+    pub(crate) fn get(&self, client: u64) -> Option<Arc<Follower>> {
+        lock(&self.followers).all.get(&Tracking::number(client)).cloned()
+    }
+
     /// Removes a client.
     pub(crate) fn remove(&self, client: u64) {
         let mut followers = lock(&self.followers);
         let number = Tracking::number(client);
-        followers.all.remove(&number);
+        if followers.all.remove(&number).is_none() {
+            return;
+        }
         followers.broadcasts.remove(&number);
         self.count(&followers);
         drop(followers);
@@ -301,7 +326,7 @@ impl Tracking {
         };
         for follower in followers {
             if all {
-                follower.invalidate(None);
+                follower.invalidate_once();
             }
             for prefix in follower.prefixes.iter().flatten() {
                 let its =

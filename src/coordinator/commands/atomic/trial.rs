@@ -19,6 +19,7 @@ use crate::coordinator::router::scope::Scope;
 use crate::coordinator::router::{Router, scripts};
 use crate::coordinator::transaction::run_transaction;
 use crate::resp::{Args, ArgsBuf, Error, Output, put_bulk, put_header};
+use crate::script::Script;
 use crate::server::failure::NodeReply;
 use crate::server::{Call, Client, Outcome};
 use crate::stats::Timestamp;
@@ -55,7 +56,31 @@ impl Recipient for Tried {
     }
 }
 
+fn usage_of(script: Option<&Script>, found: Found, args: Args<'_>) -> Usage {
+    let name = match script {
+        Some(script) => u16::from_le_bytes([script.digest[0], script.digest[1]]),
+        None => slot_of(args.at(1)),
+    };
+    (name, found.row.keys.first(args).map_or(0, slot_of))
+}
+
 impl Coordinator {
+    fn usage(&self, found: Found, args: Args<'_>) -> Usage {
+        let script =
+            found.row.run.runs.and_then(|runs| script_named(self.router.server(), runs, args));
+        usage_of(script.as_deref(), found, args)
+    }
+
+    /// Returns whether a script has needed other nodes when it was last tried.
+    pub(crate) fn was_returned(&self, found: Found, args: Args<'_>) -> bool {
+        self.router.returned.has(|| self.usage(found, args))
+    }
+
+    /// Records that a local node has returned a script, so that its next run is a transaction.
+    pub(crate) fn note_returned(&self, found: Found, args: Args<'_>) {
+        self.router.returned.expect_once(self.usage(found, args));
+    }
+
     /// Executes a script or function that may use the keys of all nodes.
     pub(super) fn try_script(
         &self,
@@ -79,11 +104,7 @@ impl Coordinator {
             Err(Stop::Wait) => return self.try_later(call, since),
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };
-        let name = match &script {
-            Some(script) => u16::from_le_bytes([script.digest[0], script.digest[1]]),
-            None => slot_of(args.at(1)),
-        };
-        let usage = (name, found.row.keys.first(args).map_or(0, slot_of));
+        let usage = usage_of(script.as_deref(), found, args);
         if self.router.returned.is_expected(usage) {
             if !follows {
                 self.router.returned.note_bypass(usage);

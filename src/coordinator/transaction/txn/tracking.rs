@@ -30,8 +30,13 @@ impl Txn {
 
     /// Tells a participant the client's own link, for NOLOOP or as the reader of a key.
     pub(super) fn track(&self, node: NodeId, key: Option<&[u8]>) -> Result<(), Halt> {
-        let Some((_, link)) = self.own_link(node) else { return Ok(()) };
-        let client = link.client_id.get().ok_or(Halt::Unlinked(node))?.unsigned_abs();
+        let Some((own, (index, link))) = self.own.as_ref().zip(self.own_link(node)) else {
+            return Ok(());
+        };
+        let client = match own.routes().local(index).and(own.tracker()) {
+            Some(tracker) => tracker.client(),
+            None => link.client_id.get().ok_or(Halt::Unlinked(node))?.unsigned_abs(),
+        };
         let one = self.participants.iter().find(|one| one.line.party.node == node);
         one.ok_or(Halt::Again)?.line.send(&self.inbox, Verb::Track { client, key }, b"", false);
         Ok(())

@@ -1,5 +1,7 @@
 //! What keeps the requests of a connection in order when they concern several nodes.
 
+use std::num::NonZeroU16;
+
 /// On a coordinator: a client's requests in flight. It means nothing while no reply is pending.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct InFlight {
@@ -10,6 +12,12 @@ pub(crate) struct InFlight {
     /// Under `atomicity strict`: a slot of the last one, if all went to one node, and whether any writes.
     pub(crate) slot: Option<u16>,
     pub(crate) writes: bool,
+    /// The number of the table by which all were sent to nodes of other processes, if they were.
+    pub(crate) remote_by: Option<NonZeroU16>,
+    /// The current batch has only plain reads.
+    pub(crate) only_reads: bool,
+    /// No local node may execute the current request directly.
+    pub(crate) needs_links: bool,
 }
 
 /// On a node: the state of a connection's last script.

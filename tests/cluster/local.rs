@@ -1,4 +1,4 @@
-//! The coordinator of `up` executes short requests on the stores of its nodes. Only the speed may differ.
+//! The coordinator of `up` executes requests at its nodes without links. Only the speed may differ.
 
 use super::atomic::{exec, three_nodes};
 use crate::util::{Conn, Server, Value, larder, request, wait_for};
@@ -68,7 +68,7 @@ fn skip_the_links(flags: &[&str]) {
 }
 
 #[test]
-fn withheld_replies_share_their_values() {
+fn held_replies_share_their_values() {
     let up = Server::up(&["--nodes", "1", "--replicas", "1", "--min-replicas-to-write", "1"]);
     let (mut conn, value) = (up.conn(), vec![b'v'; 10 << 20]);
     wait_for("it takes writes", PATIENCE, || conn.args(&[b"SET", b"large", &value]).text() == "OK");
@@ -82,11 +82,25 @@ fn withheld_replies_share_their_values() {
 }
 
 #[test]
-fn requests_take_the_links_while_keyspace_notifications_are_on() {
-    let up = Server::up(&["--nodes", "1", "--notify-keyspace-events", "KEA"]);
-    let (mut conn, value) = (up.conn(), vec![b'v'; 100_000]);
-    (0..50).for_each(|_| assert_eq!(conn.args(&[b"SET", b"k", &value]).text(), "OK"));
-    assert!(number(&mut Conn::tcp(&up.nodes[0]), "total_net_input_bytes:") > 50 * value.len());
+fn a_watch_outlasts_the_need_for_further_nodes() {
+    let (up, keys) = three_nodes(&[], 1);
+    let (a, b, mut conn, mut other) = (&keys[0][0], &keys[1][0], up.conn(), up.conn());
+    for second in ["PING".to_owned(), format!("WATCH {b}")] {
+        for changed_after in [None, Some(0), Some(1)] {
+            for (step, line) in [&format!("WATCH {a}"), &second].into_iter().enumerate() {
+                conn.cmd(line);
+                if changed_after == Some(step) {
+                    other.cmd(&format!("INCR {a}"));
+                }
+            }
+            let reply = exec(&mut conn, &format!("INCR {b}"));
+            assert_eq!(
+                matches!(reply, Value::Array(_)),
+                changed_after.is_none(),
+                "{second}: {reply:?}"
+            );
+        }
+    }
 }
 
 #[test]
@@ -141,7 +155,7 @@ fn no_write_is_lost_while_a_node_leaves() {
 }
 
 #[test]
-fn a_long_script_holds_up_only_its_node() {
+fn a_long_script_at_a_node_is_killed_at_the_coordinator() {
     let (up, keys) = three_nodes(&["--busy-reply-threshold", "100"], 1);
     let (mut runs, mut conn) = (Conn::tcp(&up.nodes[0]), up.conn());
     runs.send_raw(&request(&[b"EVAL", b"while true do end", b"1", keys[0][0].as_bytes()]));
@@ -151,7 +165,7 @@ fn a_long_script_holds_up_only_its_node() {
         PATIENCE,
         || matches!(conn.cmd(&get), Value::Error(text) if text.starts_with("BUSY")),
     );
-    assert_eq!(conn.cmd(&format!("INCR {}", keys[1][0])).int(), 1);
+
     assert_eq!(conn.cmd("SCRIPT KILL").text(), "OK");
 }
 

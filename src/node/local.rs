@@ -1,0 +1,431 @@
+//! The service of a coordinator that shares its workers with nodes, as in `larder server`.
+//!
+//! If one of these *local* nodes has all keys of a request, the client's worker executes the request right there, with the
+//! client's own session and the code of a lone node. The node's fence still decides. All other requests go to the
+//! coordinator, which forwards, splits or delays them, and so do those that the fence refuses.
+
+use super::{Node, service};
+use crate::command::scripting::libraries;
+use crate::command::{self, Found, Route, Runs, flag, knows_script, queued, script_named};
+use crate::coordinator::{Coordinator, Place};
+use crate::resp::{Args, ArgsBuf, Error};
+use crate::server::local::{LocalNode, LocalNodes};
+use crate::server::{Call, Outcome, Queue, Service, Usage, for_keeping};
+use crate::slot::{SLOTS, slot_of};
+use crate::state::{Atomicity, Exposure, Trial};
+use crate::stats::Timestamp;
+use crate::store::slot_in;
+use std::cell::{Cell, OnceCell};
+use std::rc::Rc;
+use std::sync::LazyLock;
+
+/// Marks a routing key that is a hash of a local node's store, not one of the coordinator.
+const HASH_MIN: u64 = SLOTS as u64;
+
+static EXEC: LazyLock<ArgsBuf> = LazyLock::new(|| ArgsBuf::build(&[b"EXEC"]));
+
+/// What executes requests at a local node.
+struct Executor {
+    node: Node,
+    /// The number of changes of the coordinator's libraries when the node last got them.
+    libraries: Cell<u64>,
+}
+
+pub(crate) struct Local {
+    coordinator: Rc<Coordinator>,
+    nodes: Rc<LocalNodes>,
+    /// By the index of their nodes.
+    executors: OnceCell<Box<[Executor]>>,
+    worker: usize,
+}
+
+/// State that is shared by the requests of a batch.
+pub(crate) struct Held<'a> {
+    /// What the batch holds at the node `index`. Two workers that held shards of several nodes could wait for each other.
+    node: Option<service::Held<'a>>,
+    index: usize,
+    /// The lease of another node had ended when the batch left it.
+    has_lost_lease: bool,
+    /// The node that has all slots. No table is adopted during a batch.
+    sole: Option<usize>,
+}
+
+impl Held<'_> {
+    fn leave(&mut self) {
+        self.has_lost_lease |= self.node.as_ref().is_some_and(|node| !node.guard.may_reply());
+        self.node = None;
+    }
+}
+
+/// Returns whether the routing key of a request is the hash or the slot of its only key.
+#[inline(always)]
+fn is_single(found: Found) -> bool {
+    found.is_single_key && found.row.route == Route::OneSlot && !found.row.has(flag::ADMIN)
+}
+
+/// Returns the same call, as a node executes it.
+#[inline(always)]
+fn at<'c>(node: &'c LocalNode, call: &'c mut Call<'_>) -> Call<'c> {
+    let Call { replies, now, started, .. } = *call;
+    Call {
+        server: &node.server,
+        session: call.session,
+        replies,
+        now,
+        started,
+        stats: &node.stats,
+        pending: call.pending,
+    }
+}
+
+impl Local {
+    pub(crate) fn new(coordinator: Coordinator, nodes: Rc<LocalNodes>, worker: usize) -> Self {
+        Local { coordinator: Rc::new(coordinator), nodes, executors: OnceCell::new(), worker }
+    }
+
+    #[inline(always)]
+    fn executor(&self, index: usize) -> &Executor {
+        let new = |LocalNode { server, .. }: &LocalNode| {
+            let node = Node::bare(server.store.clone()?, server, self.worker);
+            let node = Node { coordinator: Some(self.coordinator.clone()), ..node };
+            Some(Executor { node, libraries: Cell::new(0) })
+        };
+        &self.executors.get_or_init(|| self.nodes.all().iter().filter_map(new).collect())[index]
+    }
+
+    #[inline(always)]
+    fn enter<'a, 'h>(&'a self, held: &'h mut Held<'a>, index: usize) -> &'h mut service::Held<'a> {
+        if std::mem::replace(&mut held.index, index) != index {
+            held.leave();
+        }
+        held.node.get_or_insert_with(|| self.executor(index).node.begin_batch())
+    }
+
+    #[inline(always)]
+    fn place_of_slot(&self, sole: Option<usize>, slot: u16) -> Place {
+        sole.map_or_else(|| self.coordinator.router().place_of_slot(slot), Place::Local)
+    }
+
+    /// Returns whether a local node would execute a request ahead of no earlier one that it must follow.
+    #[inline(always)]
+    fn is_in_turn(&self, call: &Call<'_>) -> bool {
+        call.replies.borrow().waiting() == 0
+            || call.session.in_flight.remote_by == Some(self.coordinator.router().table_number())
+    }
+
+    /// Returns whether a request must take a link: the coordinator has begun with it, it is not a client's, or the node
+    /// has been told on its own port to delay or show what arrives there.
+    #[inline(always)]
+    fn needs_link(&self, call: &Call<'_>, index: usize) -> bool {
+        let (node, session) = (&*self.executor(index).node.server, &*call.session);
+        call.pending.is_some()
+            || session.in_flight.needs_links || session.is_internal()
+            || session.client.is_inner()
+            || node.intake.is_on()
+            || node.pause.is_known()
+            || !node.monitors.is_empty()
+// A write at another node must wait until this one is confirmed, which only a reply from a link tells.
+|| node.replication.is_holding() && call.server.atomicity() == Atomicity::Strict && self.coordinator.router().sole().is_none()
+    }
+
+    /// Returns whether a node has the code that a request runs, if it runs any. The coordinator finds unknown scripts.
+    #[inline]
+    fn has_code(&self, call: &Call<'_>, index: usize, found: Found, args: Args<'_>) -> bool {
+        let (Executor { node, libraries }, own) =
+            (self.executor(index), &call.server.scripts.libraries);
+        match found.row.run.runs {
+            Some(Runs::Digest(_)) => return knows_script(&node.server, args.at(1)),
+            // The coordinator keeps the text for other nodes.
+            Some(Runs::Text) => drop(script_named(call.server, Runs::Text, args)),
+            Some(Runs::Function) if libraries.replace(own.changes()) != libraries.get() => {
+                libraries::follow(&node.server, own.notices());
+            }
+            _ => {}
+        }
+        true
+    }
+
+    /// Lets `execute` run at a node whose fence has admitted it, and notes what the reply may reveal.
+    #[inline(always)]
+    fn run<'a>(
+        &'a self,
+        (held, index): (&mut Held<'a>, usize),
+        call: &mut Call<'_>,
+        (found, args, hash): (Found, Args<'_>, u64),
+
+        execute: impl FnOnce(&'a Node, &mut service::Held<'a>, &mut Call<'_>) -> Outcome,
+    ) -> Outcome {
+        let (local, node) = (&self.nodes.all()[index], &self.executor(index).node);
+        let (held, call) = (self.enter(held, index), &mut at(local, call));
+
+        call.session.caching.iter().for_each(|caching| caching.follower.note_request());
+        let was_protected = call.server.replication.is_protected();
+        let sampled = local.stats.is_sample_due().then(Timestamp::now);
+        let outcome = execute(node, held, call);
+        if let Some(start) = sampled {
+            call.server.note_prefix(&local.stats, Timestamp::now().ns_since(start), found.id, args);
+        }
+        let more = match outcome {
+            Outcome::Done { failed } => {
+                local.note_executed(failed);
+                0
+            }
+            Outcome::UnderWay if call.session.client.is_waiting() => {
+                Exposure::UNDER_WAY | Exposure::BLOCKED
+            }
+            Outcome::UnderWay | Outcome::Pending => Exposure::UNDER_WAY,
+            Outcome::Refused => {
+                call.server.stats.worker(self.worker).rejected(found.id);
+                return outcome;
+            }
+            Outcome::Wait => return outcome,
+        };
+        // If holding begins later, its first round has all that this reply reveals.
+        if more != 0 || was_protected || call.server.replication.is_holding() {
+            let bits = more | local.exposure(found, || args, hash, was_protected);
+            call.session.exposure.bits |= bits;
+            call.session.exposure.nodes |= if bits != 0 { local.bit } else { 0 };
+        }
+        outcome
+    }
+
+    /// Executes a request at a local node, or returns `None` without having changed anything.
+    #[inline(always)]
+    fn execute_at<'a>(
+        &'a self,
+        (held, index): (&mut Held<'a>, usize),
+        call: &mut Call<'_>,
+        (found, args, hash): (Found, Args<'_>, u64),
+    ) -> Option<Outcome> {
+        let (node, row) = (&self.executor(index).node, found.row);
+        // A later reply gets its holds when it is ready. Behind others, that could be long after a failover.
+        if (row.run.wait.is_some() || row.run.walk.is_some()) && call.replies.borrow().waiting() > 0
+        {
+            return Some(Outcome::Wait);
+        }
+        if row.run.wait.is_some() && !node.server.waiters.is_empty() {
+            // It would overtake the clients that wait for a notification, which only the coordinator prevents.
+            if row.keys.positions(args).any(|at| node.server.waiters.has_notices(args.at(at))) {
+                return None;
+            }
+        }
+        let hash = if hash >= HASH_MIN { hash } else { node.route_key(found, args) };
+        let (member, guard) = (node.member.as_ref()?, &mut self.enter(held, index).guard);
+        match found.is_single_key {
+            true => member.admit_slot(guard, call.session, slot_in(hash)).ok()?,
+            false => member.admit(guard, call.session, found, args).ok()?,
+        }
+        if row.route == Route::Watch
+            && (call.session.queue.is_some()
+                || !self.coordinator.watches_locally(call.session, index))
+        {
+            return None;
+        }
+        Some(self.run(
+            (held, index),
+            call,
+            (found, args, hash),
+            #[inline(always)]
+            |node, held, call| match row.route {
+                Route::Cursor => scan(node, held, call, args),
+                _ => node.execute_here(held, call, found, &for_keeping(args), hash),
+            },
+        ))
+    }
+
+    /// Does the same for a script. If that turns out to need other nodes, it is undone.
+    #[inline(never)]
+    fn try_script<'a>(
+        &'a self,
+        (held, index): (&mut Held<'a>, usize),
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+    ) -> Option<Outcome> {
+        // It may publish to other nodes, and must not overtake the client's requests there.
+        if call.replies.borrow().waiting() > 0 {
+            return Some(Outcome::Wait);
+        }
+        if !self.has_code(call, index, found, args) || self.coordinator.was_returned(found, args) {
+            return None;
+        }
+        let may_return = call.server.atomicity() != Atomicity::Node;
+        call.session.trial = if may_return { Trial::Running } else { Trial::Executed };
+        let outcome = self.execute_at((held, index), call, (found, args, 0));
+        if std::mem::replace(&mut call.session.trial, Trial::Executed) == Trial::Returned {
+            self.coordinator.note_returned(found, args);
+            return None;
+        }
+        outcome
+    }
+
+    /// Leaves a request to the coordinator, and notes whether local nodes may execute later ones meanwhile.
+    #[inline(always)]
+    fn forward(
+        &self,
+        call: &mut Call<'_>,
+        is_remote: bool,
+        execute: impl FnOnce(&mut Call<'_>) -> Outcome,
+    ) -> Outcome {
+        let may_be_passed = is_remote
+            && self.is_in_turn(call)
+            && call.session.caching.is_none()
+            && call.server.atomicity() != Atomicity::Strict;
+        let outcome = execute(call);
+        if !matches!(outcome, Outcome::Done { .. }) {
+            call.session.in_flight.remote_by =
+                may_be_passed.then(|| self.coordinator.router().table_number());
+        }
+        outcome
+    }
+}
+
+/// Executes SCAN with the cursors of a coordinator, which stay valid when further nodes join.
+#[inline(never)]
+fn scan<'a>(
+    node: &'a Node,
+    held: &mut service::Held<'a>,
+    call: &mut Call<'_>,
+    args: Args<'_>,
+) -> Outcome {
+    let request =
+        ArgsBuf::build(&[&b"LARDER"[..]].into_iter().chain(args.from(0)).collect::<Vec<_>>());
+    match command::lookup(request.args()) {
+        Ok(found) => node.execute(held, call, found, &request.args(), 0),
+        Err(error) => call.refuse(error),
+    }
+}
+
+impl Service for Local {
+    const USAGE: Usage = Coordinator::USAGE;
+    const HAS_BURSTS: bool = false;
+
+    type Held<'a> = Held<'a>;
+
+    #[inline]
+    fn route_key(&self, found: Found, args: Args<'_>) -> u64 {
+        if !is_single(found) {
+            return self.coordinator.route_key(found, args);
+        }
+        let slot = slot_of(args.at(1));
+        let Place::Local(index) = self.place_of_slot(self.coordinator.router().sole(), slot) else {
+            return slot.into();
+        };
+        let hash = self.executor(index).node.store.hash_in(slot, args.at(1));
+        if hash >= HASH_MIN { hash } else { slot.into() }
+    }
+
+    #[inline(always)]
+    fn begin_batch(&self) -> Held<'_> {
+        Held { node: None, index: 0, has_lost_lease: false, sole: self.coordinator.router().sole() }
+    }
+
+    fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)>) {
+        let (sole, mut hashed) = (held.sole, batch.filter(|&(_, key)| key >= HASH_MIN).peekable());
+        let place = |&(_, hash): &(Found, u64)| self.place_of_slot(sole, slot_in(hash));
+        if let Some(first @ Place::Local(index)) = hashed.peek().map(place) {
+            self.executor(index)
+                .node
+                .hold(self.enter(held, index), hashed.filter(|it| place(it) == first));
+        }
+    }
+
+    fn prefetch_elements<'r>(
+        &self,
+        held: &Held<'_>,
+        common: (Found, u64),
+        requests: impl Iterator<Item = Args<'r>>,
+    ) {
+        if let Some(node) = held.node.as_ref().filter(|_| common.1 >= HASH_MIN) {
+            self.executor(held.index).node.prefetch_elements(node, common, requests);
+        }
+    }
+
+    #[inline(never)]
+    fn execute<'a>(
+        &'a self,
+        held: &mut Held<'a>,
+        call: &mut Call<'_>,
+        found: Found,
+        args: &Args<'_>,
+        route_key: u64,
+    ) -> Outcome {
+        let slot = if route_key >= HASH_MIN { slot_in(route_key) } else { route_key as u16 };
+        let place = match is_single(found) {
+            true => self.place_of_slot(held.sole, slot),
+            false => self.coordinator.router().place(found, *args),
+        };
+        let is_script = found.row.run.runs.is_some();
+        if let Place::Local(index) = place
+            && !self.needs_link(call, index)
+        {
+            let outcome = match self.is_in_turn(call) {
+                true if is_script => self.try_script((held, index), call, found, *args),
+                true => self.execute_at((held, index), call, (found, *args, route_key)),
+                // Where other nodes take part, it is faster to follow the earlier requests on their link.
+                false => held.sole.map(|_| Outcome::Wait),
+            };
+            if let Some(outcome) = outcome {
+                return outcome;
+            }
+        }
+        // To queue a request for a link takes no longer than to execute one. All else may take long.
+        let is_remote = place == Place::Remote && !is_script;
+        if !is_remote {
+            held.leave();
+        }
+        self.forward(call, is_remote, |call| {
+            self.coordinator.execute(&mut (), call, found, args, slot.into())
+        })
+    }
+
+    fn execute_queue<'a>(
+        &'a self,
+        held: &mut Held<'a>,
+        call: &mut Call<'_>,
+        queue: Queue,
+    ) -> Outcome {
+        if let Some(index) = self.coordinator.node_of_queue(call.session, &queue)
+            && !self.needs_link(call, index)
+        {
+            if !self.is_in_turn(call) {
+                call.session.queue = Some(Box::new(queue));
+                return Outcome::Wait;
+            }
+            let guard = &mut self.enter(held, index).guard;
+            let mut watched = call.session.watching.iter().flat_map(|it| &it.keys);
+            if queued(&queue).all(|(found, args)| self.has_code(call, index, found, args))
+                && let Some(member) = &self.executor(index).node.member
+                && member.admit_all(guard, call.session, queued(&queue)).is_ok()
+                // Only the owner of the watched keys knows whether they have changed.
+&& watched.all(|(_, key)| member.admit_slot(guard, call.session, slot_of(key)).is_ok())
+&& let Some(exec) = command::find(b"EXEC")
+            {
+                return self.run(
+                    (held, index),
+                    call,
+                    (exec, EXEC.args(), 0),
+                    |node, held, call| node.execute_queue(held, call, queue),
+                );
+            }
+        }
+        held.leave();
+        self.forward(call, false, |call| self.coordinator.execute_queue(&mut (), call, queue))
+    }
+
+    fn admit<'a>(
+        &'a self,
+        held: &mut Held<'a>,
+        call: &Call<'_>,
+        found: Found,
+        args: Args<'_>,
+    ) -> Result<(), Error> {
+        // With several nodes, it is not known yet which one will execute the command.
+        let Some(index) = held.sole else { return Ok(()) };
+        self.executor(index).node.admit(self.enter(held, index), call, found, args)
+    }
+
+    fn may_reply(&self, held: &Held<'_>) -> bool {
+        !held.has_lost_lease && held.node.as_ref().is_none_or(|node| node.guard.may_reply())
+    }
+}

@@ -1,0 +1,144 @@
+//! The nodes that execute the requests of a worker's connections: a node itself, or the local nodes of a coordinator.
+
+use crate::command::{Found, Lock, Route, flag};
+use crate::resp::Args;
+use crate::state::durability::replication::{Keeper, Outflow};
+use crate::state::{Exposure, Server};
+use crate::stats::WorkerStats;
+use std::cell::{Cell, OnceCell, Ref, RefCell};
+use std::sync::Arc;
+
+pub(crate) struct LocalNodes {
+    server: Arc<Server>,
+    worker: usize,
+    all: OnceCell<Box<[LocalNode]>>,
+}
+
+impl LocalNodes {
+    pub(super) fn new(server: Arc<Server>, worker: usize) -> Self {
+        LocalNodes { server, worker, all: OnceCell::new() }
+    }
+
+    /// A coordinator must not call this before a table has named one of them: they may not have started.
+    #[inline(always)]
+    pub(crate) fn all(&self) -> &[LocalNode] {
+        self.all.get_or_init(|| {
+            let own = self.server.store.is_some().then(|| self.server.clone());
+            let node = |(index, server): (usize, Arc<Server>)| LocalNode {
+                stats: server.stats.shared(self.worker).clone(),
+                server,
+                bit: 1 << (index % 8),
+                uncounted: Cell::default(),
+                outflows: Default::default(),
+            };
+            own.into_iter().chain(self.server.local_nodes()).enumerate().map(node).collect()
+        })
+    }
+
+    /// Counts the requests that local nodes have executed since the last call. They are among `count` requests of a
+    /// command that took `ns` together. Returns one of these nodes, if there is any.
+    #[inline]
+    pub(super) fn count(&self, command: u16, count: u64, ns: u64) -> Option<&Server> {
+        let mut last = None;
+        for node in self.all.get()?.iter().filter(|node| node.uncounted.get().count > 0) {
+            let own = node.uncounted.take();
+            node.stats.executed(
+                command,
+                own.count,
+                if own.count == count { ns } else { ns / count * own.count },
+                own.failed,
+            );
+            last = Some(&*node.server);
+        }
+        last
+    }
+}
+
+/// Requests of one command that wait for a reading of the clock.
+#[derive(Clone, Copy, Default)]
+struct Uncounted {
+    count: u64,
+    failed: u64,
+}
+
+pub(crate) struct LocalNode {
+    pub(crate) server: Arc<Server>,
+    /// The counters that it shares with the coordinator.
+    pub(crate) stats: Arc<WorkerStats>,
+    /// See [`Exposure::nodes`].
+    pub(crate) bit: u8,
+    uncounted: Cell<Uncounted>,
+    /// By [`Keeper`]. They spare each request a lock.
+    outflows: [RefCell<Option<Arc<Outflow>>>; 2],
+}
+
+impl LocalNode {
+    /// Records a request of a coordinator's client, which its connection times.
+    #[inline(always)]
+    pub(crate) fn note_executed(&self, failed: bool) {
+        self.uncounted
+            .update(|it| Uncounted { count: it.count + 1, failed: it.failed + u64::from(failed) });
+    }
+
+    /// Returns the rounds of a keeper, if output waits for them.
+    #[inline]
+    pub(super) fn awaited(&self, keeper: Keeper) -> Option<Ref<'_, Arc<Outflow>>> {
+        let (known, replication) = (&self.outflows[keeper as usize], &self.server.replication);
+        if !replication.is_holding_for(keeper) {
+            return None;
+        }
+        if known.borrow().as_ref().is_none_or(|it| it.is_over()) {
+            known.replace(replication.awaited(keeper));
+        }
+        Ref::filter_map(known.borrow(), Option::as_ref).ok()
+    }
+
+    /// Returns whether neither a failover nor a power cut can take back what was just read of the key with this hash.
+    #[inline]
+    fn is_confirmed(&self, hash: u64) -> bool {
+        Keeper::ALL.into_iter().all(|keeper| self.awaited(keeper).is_none_or(|it| it.has_key(hash)))
+    }
+
+    /// Returns the bits of [`Exposure`] for a request that was just executed. `hash` is that of its key, if it has only
+    /// one, and `was_protected` says whether the node had a standby before.
+    #[inline]
+    pub(crate) fn exposure<'a>(
+        &self,
+        found: Found,
+        args: impl FnOnce() -> Args<'a>,
+        hash: u64,
+        was_protected: bool,
+    ) -> u8 {
+        let server = &*self.server;
+        let reveals = match &server.store {
+            Some(_) if found.row.is_plain_read() && found.is_single_key => !self.is_confirmed(hash),
+            Some(store) if found.row.is_plain_read() => {
+                let args = args();
+                !found.row.keys.positions(args).all(|at| self.is_confirmed(store.hash(args.at(at))))
+            }
+            _ => may_reveal(found),
+        };
+        let needs_standby = server.config.min_replicas_to_write() > 0
+            && (was_protected || server.replication.is_protected())
+            && may_write(found);
+        (u8::from(reveals) * Exposure::READS) | (u8::from(needs_standby) * Exposure::WRITES)
+    }
+}
+
+fn may_write(found: Found) -> bool {
+    let row = found.row;
+    row.flags & (flag::WRITE | flag::TXN_STEP) != 0
+        || row.route == Route::Transaction
+        || (row.run.runs.is_some() && !row.has(flag::READONLY))
+}
+
+/// Returns whether a reply may depend on keys or functions. Logins, heartbeats and diagnostics do not.
+#[inline]
+fn may_reveal(found: Found) -> bool {
+    let row = found.row;
+    row.flags & (flag::READONLY | flag::READS_ALL | flag::REPLICAS) != 0
+        || may_write(found)
+        || !row.keys.is_none()
+        || (row.lock != Lock::None && row.flags & (flag::LOADING | flag::ALLOW_BUSY) == 0)
+        || matches!(found.full_name, "function|list" | "function|dump")
+}
