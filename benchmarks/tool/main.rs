@@ -7,6 +7,7 @@ mod paced;
 mod routing;
 mod skewed;
 mod steady;
+mod template;
 
 use anyhow::{Context, Result, bail};
 use bytes::{Buf, BytesMut};

@@ -1,10 +1,12 @@
 //! Reads and writes keys by a Zipf distribution, as fast as the server answers, and checks each reply.
 
+use crate::template::Template;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use larder::resp::Framer;
 use std::cell::RefCell;
 use std::io::Write;
+use std::iter::repeat_n;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Instant;
@@ -12,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::{JoinSet, LocalSet};
 
-const EXPONENT: f64 = 0.99;
+const WAIT: &[u8] = b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n";
 
 #[derive(Args)]
 pub(crate) struct Skewed {
@@ -26,6 +28,19 @@ pub(crate) struct Skewed {
     /// The share of SETs among them.
     #[arg(long, default_value_t = 0.05)]
     writes: f64,
+    /// The exponent of the distribution. With 0, all keys are equally popular.
+    #[arg(long, default_value_t = 0.99)]
+    exponent: f64,
+    /// A request to send instead of GET and SET; of several, one is drawn. Commands are separated by `;`. At the end of
+    /// a word, `#` is the number of the key, and `?` that of any key. Any reply but an error is right.
+    #[arg(long)]
+    read: Vec<String>,
+    /// The same for a request that writes.
+    #[arg(long)]
+    write: Vec<String>,
+    /// Ends each pipeline that writes with a WAIT for one replica.
+    #[arg(long)]
+    wait: bool,
     /// Also sets each key that a GET has missed.
     #[arg(long)]
     aside: bool,
@@ -42,8 +57,24 @@ pub(crate) struct Skewed {
     value_bytes: usize,
 }
 
-/// A key, and whether it is written.
-type Request = (u32, bool);
+#[derive(Clone, Copy)]
+enum Kind {
+    Get,
+    Set,
+    Wait,
+    /// The index of a template.
+    Other(usize),
+}
+
+/// A key, and what is done with it.
+type Request = (u32, Kind);
+
+/// What all connections send.
+struct Load {
+    options: Skewed,
+    values: Vec<Vec<u8>>,
+    templates: Vec<Template>,
+}
 
 #[derive(Default)]
 struct Run {
@@ -58,20 +89,18 @@ struct Run {
 impl Skewed {
     /// Sends the requests, and prints the figures as JSON.
     pub(crate) fn run(self) -> Result<()> {
-        let values = Rc::new(self.values()?);
         let run = Rc::new(RefCell::new(Run { left: self.requests(), ..Run::default() }));
+        let reads = self.read.iter().map(|text| Template::new(text, false));
+        let templates =
+            reads.chain(self.write.iter().map(|text| Template::new(text, true))).collect();
+        let load = Rc::new(Load { values: self.values()?, templates, options: self });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
         let seconds = LocalSet::new().block_on(&runtime, async {
             let mut clients = Vec::new();
-            for _ in 0..self.connections {
-                let stream = TcpStream::connect(&self.addr).await?;
+            for _ in 0..load.options.connections {
+                let stream = TcpStream::connect(&load.options.addr).await?;
                 stream.set_nodelay(true)?;
-                clients.push(send(
-                    stream,
-                    (self.pipeline, self.aside),
-                    values.clone(),
-                    run.clone(),
-                ));
+                clients.push(send(stream, load.clone(), run.clone()));
             }
             let (began, mut tasks) = (Instant::now(), JoinSet::new());
             clients.into_iter().for_each(|client| drop(tasks.spawn_local(client)));
@@ -107,36 +136,45 @@ impl Skewed {
     }
 
     fn requests(&self) -> Vec<Request> {
+        let kind = |writes| match self.read.len() + self.write.len() {
+            0 if fastrand::f64() < writes => Kind::Set,
+            0 => Kind::Get,
+            templates => Kind::Other(fastrand::usize(..templates)),
+        };
         let Some(count) = self.requests else {
-            return (0..self.keys).map(|key| (key, true)).collect();
+            return (0..self.keys).map(|key| (key, kind(1.0))).collect();
         };
         let mut total = 0.0;
         let add = |rank| {
-            total += f64::from(rank).powf(-EXPONENT);
+            total += f64::from(rank).powf(-self.exponent);
             total
         };
         let sums: Vec<f64> = (1..=self.keys).map(add).collect();
         let draw = |_| {
             let drawn = fastrand::f64() * total;
-            (sums.partition_point(|&sum| sum < drawn) as u32, fastrand::f64() < self.writes)
+            (sums.partition_point(|&sum| sum < drawn) as u32, kind(self.writes))
         };
         (0..count).map(draw).collect()
     }
 }
 
 /// Sends one pipeline after another, until no request is left.
-async fn send(
-    mut stream: TcpStream,
-    (pipeline, is_aside): (usize, bool),
-    values: Rc<Vec<Vec<u8>>>,
-    run: Rc<RefCell<Run>>,
-) -> Result<()> {
+async fn send(mut stream: TcpStream, load: Rc<Load>, run: Rc<RefCell<Run>>) -> Result<()> {
+    let Load { options, values, templates } = &*load;
+    let is_write = |&(_, kind): &Request| match kind {
+        Kind::Other(index) => templates[index].is_write,
+        _ => matches!(kind, Kind::Set),
+    };
+    let replies = |request: Request| match request.1 {
+        Kind::Other(index) => repeat_n(request, templates[index].commands),
+        _ => repeat_n(request, 1),
+    };
     let (mut out, mut input, mut framer) = (Vec::new(), Vec::new(), Framer::default());
     let value = |key: u32| &values[key as usize % values.len()][..];
     let mut missed = Vec::new();
     loop {
         let mut batch: Vec<Request> = std::mem::take(&mut missed);
-        while batch.len() < pipeline
+        while batch.len() < options.pipeline
             && let Some(request) = run.borrow_mut().left.pop()
         {
             batch.push(request);
@@ -144,16 +182,25 @@ async fn send(
         if batch.is_empty() {
             return Ok(());
         }
+        if options.wait && batch.iter().any(is_write) {
+            batch.push((0, Kind::Wait));
+        }
         out.clear();
-        for &(key, is_write) in &batch {
-            let command = if is_write { "*3\r\n$3\r\nSET" } else { "*2\r\n$3\r\nGET" };
-            write!(out, "{command}\r\n$16\r\nkey:{key:012}\r\n")?;
-            out.extend_from_slice(if is_write { value(key) } else { &[] });
+        for &(key, kind) in &batch {
+            match kind {
+                Kind::Get => write!(out, "*2\r\n$3\r\nGET\r\n$16\r\nkey:{key:012}\r\n")?,
+                Kind::Set => {
+                    write!(out, "*3\r\n$3\r\nSET\r\n$16\r\nkey:{key:012}\r\n")?;
+                    out.extend_from_slice(value(key));
+                }
+                Kind::Wait => out.extend_from_slice(WAIT),
+                Kind::Other(index) => templates[index].write(&mut out, key, options.keys)?,
+            }
         }
         let (began, mut at) = (Instant::now(), 0);
         stream.write_all(&out).await?;
         input.clear();
-        for (key, is_write) in batch {
+        for (key, kind) in batch.into_iter().flat_map(replies) {
             let len = loop {
                 match framer.frame(&input[at..]) {
                     Ok(Some(len)) => break len,
@@ -166,16 +213,25 @@ async fn send(
                 );
             };
             let (reply, run) = (&input[at..at + len], &mut *run.borrow_mut());
-            let is_miss = reply == b"$-1\r\n";
-            let is_right = is_miss || reply == if is_write { b"+OK\r\n" } else { value(key) };
+            let is_get = matches!(kind, Kind::Get);
+            let is_miss = is_get && reply == b"$-1\r\n";
+            let is_right = match kind {
+                Kind::Get => is_miss || reply == value(key),
+                Kind::Set => reply == b"+OK\r\n",
+                Kind::Wait => reply == b":1\r\n",
+                // The reply to EXEC may contain errors.
+                Kind::Other(_) => {
+                    !reply.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"-"))
+                }
+            };
             ensure!(
                 is_right,
                 "wrong reply for key {key}: {}",
                 reply[..len.min(200)].escape_ascii()
             );
-            run.reads += u64::from(!is_write);
+            run.reads += u64::from(is_get);
             run.misses += u64::from(is_miss);
-            missed.extend((is_miss && is_aside).then_some((key, true)));
+            missed.extend((is_miss && options.aside).then_some((key, Kind::Set)));
             at += len;
         }
         run.borrow_mut().waits.push(began.elapsed().as_nanos() as u64);
