@@ -103,14 +103,20 @@ class Server:
         self.name, self.argv, self.port = name, [str(word) for word in argv], port
         self.log = folder / f"{name.replace(' ', '-')}-{port}.log"
         self.process = None
+        self.began = None
         self.start_seconds = None
         self.start_rss = None
 
     def start(self, seconds=READY_SECONDS, pause=0.0005):
         """Starts the process and waits for its first PONG."""
+        self.launch()
+        self.wait_for_pong(seconds, pause)
+
+    def launch(self):
+        """Starts the process."""
         env = {k: v for k, v in os.environ.items() if not k.startswith("LARDER_")}
         with self.log.open("wb") as log:
-            began = time.monotonic()
+            self.began = time.monotonic()
             # The process has its own session, so Ctrl-C only reaches the runner, which then stops the servers itself.
             self.process = subprocess.Popen(
                 self.argv,
@@ -121,13 +127,16 @@ class Server:
                 env=env,
                 start_new_session=True,
             )
+
+    def wait_for_pong(self, seconds, pause):
+        """Waits until the process serves."""
         while not self.answers(b"*1\r\n$4\r\nPING\r\n", b"+PONG\r\n"):
             if self.process.poll() is not None:
                 raise BenchError(f"{self.name} ended with code {self.process.returncode}: {self.tail()}")
-            if time.monotonic() - began > seconds:
+            if time.monotonic() - self.began > seconds:
                 raise BenchError(f"{self.name} did not answer PING in {seconds} s: {self.tail()}")
             time.sleep(pause)
-        self.start_seconds = time.monotonic() - began
+        self.start_seconds = time.monotonic() - self.began
         self.start_rss = self.rss()
 
     def answers(self, asked, expected):
@@ -233,6 +242,16 @@ class Fleet:
         server.start()
         return server
 
+    def run_together(self, name, argvs):
+        """Starts servers that answer only once they have found each other. `argvs` has a command for each port."""
+        servers = [Server(name, argv, port, self.folder) for port, argv in argvs.items()]
+        self.servers += servers
+        for server in servers:
+            server.launch()
+        for server in servers:
+            server.wait_for_pong(4 * READY_SECONDS, 0.1)
+        return servers
+
     def store(self, name, under=(), flags=()):
         """Starts one of STORES."""
         return (self.node if name == NODE else self.peer)(name, under=under, flags=flags)
@@ -278,11 +297,11 @@ class Fleet:
         argv = [*under, self.larder, "coordinator", f"{HOST}:{port}", *nodes, *self.parameters(workers, memory=False), *flags]
         return self.run(name, argv, port)
 
-    def server(self):
-        """Starts `larder server` alone."""
+    def server(self, under=()):
+        """Starts `larder server` alone, optionally under another program."""
         # By default, its members listen 10000 ports higher, where outgoing connections may be in the way.
         port, members = free_ports(1), f"{HOST}:{free_ports(5, 1000)}"
-        argv = [self.larder, "server", "--bind", HOST, "--port", port, "--cluster-addr", members, *self.parameters()]
+        argv = [*under, self.larder, "server", "--bind", HOST, "--port", port, "--cluster-addr", members, *self.parameters()]
         return self.run("larder server", argv, port)
 
     def up(self, flags=()):

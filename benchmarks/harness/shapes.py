@@ -3,24 +3,33 @@
 import json
 import subprocess
 import time
+from collections.abc import Sequence
 
 from harness.load import Side
 from harness.servers import HOST, READY_SECONDS, BenchError, Fleet, Server, exchange, free_ports, request
 
 
-def three_servers(fleet: Fleet, name: str) -> Side:
+def three_servers(fleet: Fleet, name: str, under: Sequence[str] = (), flags: Sequence[object] = ()) -> Side:
     """Starts three `larder server` with standbys. The first gets the load."""
     ports = [free_ports(1) for _ in range(3)]
     members = [f"{HOST}:{free_ports(5, 1000)}" for _ in ports]
     key = fleet.folder / f"{ports[0]}.key"
     subprocess.run([fleet.larder, "cluster", "keygen", key], check=True, capture_output=True, timeout=30)
-    common = ["--bind", HOST, "--join", ",".join(members), "--replicas", 1, "--cluster-key-file", key, "--save", ""]
-    servers = []
+    common = ["--bind", HOST, "--join", ",".join(members), "--replicas", 1, "--cluster-key-file", key, "--save", "", *flags]
+    argvs = {}
     for port, member in zip(ports, members, strict=True):
         own = ["--port", port, "--cluster-addr", member, "--dir", fleet.folder / f"{port}.data", "--maxmemory", "1gb"]
-        servers.append(fleet.run(name, [fleet.larder, "server", *common, *own, *fleet.parameters(memory=False)], port))
+        argvs[port] = [*under, fleet.larder, "server", *common, *own, *fleet.parameters(memory=False)]
+    servers = fleet.run_together(name, argvs)
     wait_in_sync(fleet, servers[0])
     return Side(name, servers[0], servers, [servers[0]])
+
+
+def is_in_sync(state: str | bytes) -> bool:
+    """Returns whether a cluster's state, in JSON, has three standbys in sync and no slots to move."""
+    status = json.loads(state)
+    pairs = [pair["state"] for pair in (status.get("standbys") or {}).get("pairs", [])]
+    return pairs == ["in-sync"] * 3 and status["status"]["planned"] == 0
 
 
 def wait_in_sync(fleet: Fleet, server: Server) -> None:
@@ -28,16 +37,14 @@ def wait_in_sync(fleet: Fleet, server: Server) -> None:
     end = time.monotonic() + 2 * READY_SECONDS
     while time.monotonic() < end:
         done = subprocess.run([fleet.larder, "cluster", "status", "--json", f"{HOST}:{server.port}"], capture_output=True, timeout=30)
-        status = json.loads(done.stdout or "{}")
-        pairs = [pair["state"] for pair in (status.get("standbys") or {}).get("pairs", [])]
-        if pairs == ["in-sync"] * 3 and status["status"]["planned"] == 0:
+        if is_in_sync(done.stdout or "{}"):
             return
         time.sleep(0.2)
     raise BenchError(f"{server.name} has no standbys in sync: {server.tail()}")
 
 
 def with_replica(fleet: Fleet, name: str) -> Side:
-    """Starts Redis with a replica, which it does not wait for."""
+    """Starts Redis with a replica, which only WAIT waits for."""
     master = fleet.peer(flags=["--repl-diskless-sync-delay", 0, "--client-output-buffer-limit", "replica 0 0 0"])
     replica = fleet.peer(flags=["--replicaof", HOST, master.port, "--dbfilename", master.port])
     with master.conversation() as sock:
