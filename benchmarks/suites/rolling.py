@@ -19,8 +19,9 @@ from pathlib import Path
 from harness.job import Job
 from harness.machines import HOSTS, Machines
 from harness.servers import BenchError, request
+from harness.shapes import is_in_sync
 
-from suites.standbys import ask, cluster_key, connect
+from suites.standbys import ask, cluster_key, connect, until
 
 PORT, METRICS_PORT = 6379, 9121
 VALUE_BYTES, BATCH, PIPELINE, HOT_KEYS = 400, 1000, 10, 1000
@@ -109,17 +110,29 @@ def peak_disk_bytes(machines: Machines, ended: threading.Event) -> int:
     return peak
 
 
-def measure(larder: Path, machines: Machines, megabytes: int) -> str:
-    """Returns the cells about the restart."""
-    flags = [*cluster_key(larder, machines.folder), "--join", ",".join(HOSTS), "--maxmemory", f"{megabytes}mb"]
-    flags += ["--replicas", "1", "--appendonly", "yes", "--dir", "data", "--protected-mode", "no"]
+def wait_in_sync() -> None:
+    """Waits until all servers are healthy, and three owners have their slots and a standby in sync."""
+    wait("the servers", lambda: all(health(host) == b"ok\n" for host in HOSTS))
+    wait("the standbys", lambda: is_in_sync(ask(ADDRESSES[0], "LARDER CLUSTER")))
+
+
+def start(larder: Path, machines: Machines, *more: str) -> None:
+    """Starts a server with a standby on each machine."""
+    flags = [*cluster_key(larder, machines.folder), "--join", ",".join(HOSTS), *more]
+    flags += ["--replicas", "1", "--dir", "data", "--protected-mode", "no"]
     for at, host in enumerate(HOSTS):
         machines.start(at, PORT, larder, "server", "--bind", host, "--metrics", f"{host}:{METRICS_PORT}", *flags)
-    wait("the cluster", lambda: all(health(host) == b"ok\n" for host in HOSTS))
+    until("the servers to listen", lambda: all(health(host) for host in HOSTS))
+    wait_in_sync()
+
+
+def measure(larder: Path, machines: Machines, megabytes: int) -> str:
+    """Returns the cells about the restart."""
+    start(larder, machines, "--maxmemory", f"{megabytes}mb", "--appendonly", "yes")
     keys = range(len(HOSTS) * (megabytes << 20) // VALUE_BYTES)
     for_each(keys, write)
     for_each(keys[:-HOT_KEYS:100], lambda key: request("DEL", f"{key:09}"))
-    wait("the standbys", lambda: all(health(host) == b"ok\n" for host in HOSTS))
+    wait_in_sync()
     before, began = int(ask(ADDRESSES[0], "DBSIZE")), time.monotonic()
     errors, waits = zip(*(seen for at in range(len(HOSTS)) for seen in restart(machines, at, keys[-HOT_KEYS:])), strict=True)
     seconds, lost = time.monotonic() - began, before - int(ask(ADDRESSES[0], "DBSIZE"))
