@@ -45,6 +45,7 @@ class Job:
     long: bool
     given_rounds: int | None
     given_seconds: float | None
+    variants: list[str]  # From --beside.
     failed: list[str] = field(default_factory=list)  # Parts without which the suite has gone on.
 
     def size(self, smoke: T, usual: T, long: T) -> T:

@@ -2,18 +2,19 @@
 
 import json
 import subprocess
+from collections.abc import Sequence
 
 from harness.job import Job
 from harness.load import Side, Turn
 from harness.servers import HOST, BenchError
 
 
-def send(job: Job, side: Side, *flags: object) -> dict[str, float]:
+def send(job: Job, side: Side, *flags: object, under: Sequence[str] = ()) -> dict[str, float]:
     """Runs the tool, and returns its figures."""
-    argv = [str(word) for word in (job.tool(), "skewed", f"{HOST}:{side.port}", *flags)]
+    argv = [str(word) for word in (*under, job.tool(), "skewed", f"{HOST}:{side.port}", *flags)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=600)
-    if done.returncode != 0:
-        raise BenchError(f"a skewed load on {side.name}: {done.stderr.strip()}")
+    if done.returncode != 0 or not done.stdout:
+        raise BenchError(f"the load on {side.name}: {done.stderr.strip()}")
     return dict(json.loads(done.stdout))
 
 

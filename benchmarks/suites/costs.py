@@ -85,21 +85,31 @@ def callgrind(fleet):
 
 def count_instructions(server, asked, requests):
     """Returns the number of instructions per request, for a server that runs under callgrind."""
-    control(server, "--zero")
-    control(server, "--instr=on")
-    redis_benchmark(server.port, asked, requests, 300)
-    control(server, "--dump")
-    control(server, "--instr=off")
+    return instructions_during([server], lambda: redis_benchmark(server.port, asked, requests, 300)) / requests
+
+
+def instructions_during(servers, work):
+    """Returns the instructions of servers under callgrind while a function runs."""
+    control(servers, "--instr=on")
+    control(servers, "--zero")
+    work()
+    control(servers, "--dump")
+    control(servers, "--instr=off")
+    return sum(map(dumped, servers))
+
+
+def dumped(server):
+    """Returns the instructions in a server's last dump."""
     newest = max(server.log.parent.glob(f"callgrind.out.{server.process.pid}.*"), key=dump_number)
     total = re.search(r"^(?:totals|summary): (\d+)", newest.read_text(), re.MULTILINE)
     if not total or int(total[1]) == 0:
         raise BenchError(f"callgrind counted nothing of {server.name}: {newest.name}")
-    return int(total[1]) / requests
+    return int(total[1])
 
 
-def control(server, option):
+def control(servers, option):
     """Sends a command to callgrind."""
-    argv = [tool("callgrind_control"), option, str(server.process.pid)]
+    argv = [tool("callgrind_control"), option, *(str(server.process.pid) for server in servers)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=60)
     if done.returncode != 0:
         raise BenchError(f"callgrind_control {option}: {done.stdout} {done.stderr}")

@@ -47,7 +47,6 @@ SMALL = pipelined("GET", 1, 16) | pipelined("SET", 1, 16)
 # By the length of a pipeline: the name of the load, and the requests of a turn.
 SKEWED = {it: (f"skewed, {load.depth(it)}", requests) for it, requests in ((1, 25_000), (16, 160_000))}
 LARGE = large("100 KB", 100_000)
-HEADLINES = [*SMALL, SKEWED[1][0], "SET of 100 KB", LATENCY]
 
 
 @contextlib.contextmanager
@@ -219,11 +218,11 @@ def proxy_table(rows: Rows) -> str:
 def main(job: Job) -> Result:
     """Measures the selected parts."""
     rows: Rows = {}
-    blocks, details = {}, ""
+    blocks: dict[str, str] = {}
+    details = ""
     if job.parts & set(SHAPES):
         rows = compare(job)
         loaded = {name: row for name, row in rows.items() if name != LATENCY}
-        blocks["headlines"] = cpu_table({name: rows[name] for name in HEADLINES}, [ALONE[0], VALKEY, *SEVERAL])
         blocks |= {"cpu": cpu_table(rows, ALONE), "cpu_of_several": cpu_table(rows, SEVERAL)}
         blocks |= {"throughput": throughput_table(loaded), "io_threads": threads_table(loaded)}
     if "sweeps" in job.parts:
