@@ -44,6 +44,10 @@ class Machines:
         for _ in HOSTS:
             with visit(None):
                 self.namespaces.append(stack.enter_context(OWN.open()).fileno())
+        self.wire()
+
+    def wire(self) -> None:
+        """Connects the machines."""
         for one, other in ((0, 1), (1, 2), (2, 0)):
             there = f"/proc/{os.getpid()}/fd/{self.namespaces[other]}"
             self.ip(one, "link set lo up", f"link add to{other} type veth peer name to{one} netns {there}")
