@@ -580,7 +580,9 @@ impl Driver {
         // The keys must be hidden before other nodes can own the slots.
         self.hide();
         // From now on, other nodes change the keys of these slots. Clients that track them here must forget them.
-        self.server.tracking.note_flush();
+        if !(self.published.has_all() && fence.has_all()) {
+            self.server.tracking.note_flush();
+        }
         let (cluster, store) = (self.cluster.clone(), self.store.clone());
         self.publishing = Some(spawn_blocking(move || {
             if let Some(fences) = &cluster.fences {
