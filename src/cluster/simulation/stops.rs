@@ -359,8 +359,8 @@ fn every_rule_is_needed() {
     assert_needed("seal", 0, |config| config.seal = false);
     assert_needed("exact", 24, |config| config.rules.exact = false);
     assert_needed("lineage", 24, |config| config.rules.lineage = false);
-    assert_needed("addressed", 6, |config| config.pairs.addressed = false);
-    assert_needed("refuse", 2, |config| config.refuse = false);
+    assert_needed("addressed", 42, |config| config.pairs.addressed = false);
+    assert_needed("refuse", 8, |config| config.refuse = false);
     assert_needed("patience", 1, |config| config.rules.patience = false);
-    assert_needed("taker", 6, |config| config.rules.taker = false);
+    assert_needed("taker", 39, |config| config.rules.taker = false);
 }
