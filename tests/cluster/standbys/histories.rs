@@ -134,3 +134,30 @@ fn the_checks_fail_without_standbys() {
     assert!(wrong.iter().any(|(_, what)| what.starts_with("lost")), "{wrong:?}");
     assert!(transactions.finish(door).anomaly(&[]).is_some());
 }
+
+/// Random faults seldom let a read meet a write that the standby never gets.
+#[test]
+fn no_read_is_taken_back() {
+    let mut cluster = super::switchover::patient(1);
+    assert_eq!(cluster.conn().cmd("CONFIG SET standby-timeout 20000").text(), "OK");
+    assert_eq!(cluster.conn().cmd("INCR count").int(), 1);
+    cluster.nodes[1].server.freeze();
+    // One round is in flight at a time, so the second write does not leave the owner.
+    let seen = ["INCR count", "INCR count", "GET count"].map(|line| {
+        let mut conn = cluster.nodes[0].server.conn();
+        conn.send(line);
+        conn.try_read(Duration::from_millis(100))
+            .filter(|_| line == "GET count")?
+            .text()
+            .parse::<u64>()
+            .ok()
+    });
+    cluster.nodes[0].server.kill();
+    cluster.nodes[1].server.thaw();
+    let mut kept = None;
+    wait_for("the takeover", PROGRESS, || {
+        kept = cluster.conn().cmd("GET count").text().parse().ok();
+        kept.is_some()
+    });
+    assert!(seen[2] <= kept, "{seen:?}, then {kept:?}");
+}
