@@ -279,6 +279,10 @@ impl Task {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
         let ((round, mut notes), position) =
             backlog.journal.cut(|| self.outflow.cut().map(|cut| (cut, next_position())))?;
+        if self.server.saves.is_torn.load(SeqCst) {
+            // The round has a part of a script. An error would revoke the standby, which must take over instead.
+            std::future::pending::<()>().await;
+        }
         if self.outflow.rounds.changed() >= round && self.server.replication.has_tenures() {
             frame::note(&mut notes, Kind::Position as u8, &position.to_le_bytes());
         }

@@ -36,8 +36,10 @@ pub(super) fn is_in_doubt(server: &Server, session: &Session) -> bool {
 /// Returns whether a command works while the server withholds its keys. An operator may need it to end that.
 fn works_without_keys(found: Found) -> bool {
     let row = found.row;
-    matches!(found.full_name, "larder|stats" | "config|set" | "shutdown")
-        || row.route == Route::Authority
+    matches!(
+        found.full_name,
+        "larder|stats" | "config|set" | "shutdown" | "script|kill" | "function|kill"
+    ) || row.route == Route::Authority
         || row.route == Route::Local
             && row.flags & (flag::LOADING | flag::OPERATES) != 0
             && !row.has(flag::READS_ALL)

@@ -189,3 +189,40 @@ fn three_servers_let_reads_pass_the_writes_of_other_keys() {
         check_reads(&site, server, &tags, "INCR @changed", true);
     }
 }
+
+/// Begins a script that runs some code, and never ends.
+fn begin_endless(server: &Server, key: &str, code: &str) -> Conn {
+    let mut conn = server.conn();
+    assert_eq!(conn.cmd(&format!("SET {key} whole")), ok());
+    conn.send(&format!("EVAL \"{code} while true do end\" 1 {key}"));
+    wait_for("-BUSY", LIMIT, || {
+        server.conn().cmd(&format!("GET {key}")).text().starts_with("BUSY")
+    });
+    conn
+}
+
+#[test]
+fn a_script_that_holds_up_a_stop_can_be_killed() {
+    let site = Site::new();
+    let mut server = site.alone("--dir data --busy-reply-threshold 50");
+    let _script = begin_endless(&server, "k", "");
+    server.signal("TERM");
+    wait_for("the stop", LIMIT, || server.conn().cmd("PING").text().starts_with("LOADING"));
+    assert_eq!(server.conn().cmd("SCRIPT KILL"), ok());
+    assert!(server.wait_exit(LIMIT).success(), "{}", server.stderr());
+    assert_eq!(site.alone("--dir data").conn().cmd("GET k").text(), "whole");
+}
+
+#[test]
+fn three_servers_keep_no_part_of_a_script_that_a_shutdown_ends() {
+    let site = Site::new();
+    let mut servers = site.three("--busy-reply-threshold 50");
+    let key = tag_of(&mut node(&site, 1));
+    let _script = begin_endless(&servers[0], key, "redis.call('set',KEYS[1],'half')");
+    let mut operator = servers[0].conn();
+    operator.send("SHUTDOWN NOSAVE");
+    servers[0].wait_exit(LIMIT);
+    let get = || servers[1].conn().cmd(&format!("GET {key}"));
+    wait_for("the takeover", LIMIT, || !matches!(get(), Value::Error(_)));
+    assert_eq!(get().text(), "whole");
+}

@@ -362,6 +362,13 @@ impl Host for ScriptHost<'_, '_, '_> {
                 || server.local_coordinator.get().is_some_and(|it| it.is_stopping()))
         {
             server.saves.is_torn.fetch_or(self.has_written, Relaxed);
+            if let Some(coordinator) =
+                server.local_coordinator.get().filter(|_| self.has_written && !server.is_stopping())
+            {
+                // The node must neither serve nor hand over a part of the script's writes.
+                server.saves.set_at_stop(coordinator.saves.at_stop());
+                server.stop();
+            }
             return true;
         }
         server.scripts.running.is_killed()
