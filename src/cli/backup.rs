@@ -29,6 +29,9 @@ pub(super) fn backup_command() -> Command {
         )
 }
 
+const UNTIL_HELP: &str = "Load logs only up to a time, such as 14:05 or \"10m ago\"\n\
+                          It may have a date and a zone: \"2026-03-01 14:05:30 UTC\". Without a zone, it is local time.";
+
 /// Returns `restore`, without the flags of the login.
 pub(super) fn restore_command() -> Command {
     let switch = |name, text| flag(name, None, text).action(ArgAction::SetTrue);
@@ -51,9 +54,9 @@ pub(super) fn restore_command() -> Command {
                 .help("A backup, - for standard input, or directories and files of nodes; then ADDR"),
             switch("check", "Only verify the source, and show its times, contents and flushes")
                 .conflicts_with_all(["merge", "keys-only", "force"]),
-flag("until", None, "Load logs only up to a time, such as 14:05, \"2026-03-01 14:05:30 UTC\" or \"10m ago\"\nWithout a zone, it is local time.").value_name("TIME").value_parser(time::past),
-switch("salvage", "Load damaged files up to the damage, and say what is missing"),
-switch("keys-only", "Leave the users and settings of the target as they are"),
+            flag("until", None, UNTIL_HELP).value_name("TIME").value_parser(time::past),
+            switch("salvage", "Load damaged files up to the damage, and say what is missing"),
+            switch("keys-only", "Leave the users and settings of the target as they are"),
             switch("merge", "Keep the keys of the target, except those of the same name"),
             switch("unloaded", "Take the files that the nodes have set aside"),
             switch("force", "Go on although this locks the own user out, or slots have no copy of that time"),
