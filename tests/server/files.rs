@@ -57,7 +57,11 @@ fn save(server: &Server, count: usize) {
 
 #[track_caller]
 fn wait_logged(server: &Server, text: &str) {
-    wait_for(text, LIMIT, || server.stderr().contains(text));
+    let began = std::time::Instant::now();
+    while !server.stderr().contains(text) {
+        assert!(began.elapsed() < LIMIT, "the log lacks \"{text}\":\n{}", server.stderr());
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 /// Returns the number of keys that a lone server starts with, or its last words.
@@ -218,13 +222,21 @@ fn rejoin(flags: &str, groups: &[&str]) {
             println!("{names} {fault:?}");
             save(&servers[1], 500);
             assert!(servers[0].terminate().success(), "{}", servers[0].stderr());
+            // Only owners save. If the nodes have swapped their roles, the older snapshot replaces no newer one.
+            let is_in_both =
+                |name| ["1", "older"].iter().all(|it| site.path(it).join(name).exists());
+            let is_noticed = match fault {
+                Fault::Missing => false,
+                Fault::Cut | Fault::Damaged => true,
+                Fault::Older => names.split(' ').take(2).any(is_in_both),
+            };
             for name in names.split(' ') {
                 fault.apply(&site.path("1").join(name), &site.path("older").join(name));
             }
             servers[0] = site.machine(1, flags).ready();
             site.wait_even(&[1, 2, 3]);
             assert_stored(&mut servers[0].conn(), 500);
-            if names.starts_with("node-1") && fault != Fault::Missing {
+            if names.starts_with("node-1") && is_noticed {
                 wait_logged(&servers[0], "set aside");
             }
         }
