@@ -215,6 +215,7 @@ pub use rules::{
     IDLE_TICK_MS, LEASE_MS, MARGIN_MS, PEERS_MAX, SILENT_MS, STALL_MS, STEP_MS, STEP_SLOTS,
     TICK_MS, holds,
 };
+pub(crate) use rules::{ELECTION_MAX_MS, TAKEOVER_MAX_MS};
 pub use slots::{NODES_MAX, Owner, SlotTable};
 pub use status::leavers::Leavers;
 pub use status::roster::Roster;

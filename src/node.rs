@@ -11,6 +11,7 @@ mod locked;
 mod member;
 mod participant;
 mod prefetch;
+mod recording;
 mod relay;
 mod service;
 #[cfg(test)]

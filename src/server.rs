@@ -40,6 +40,7 @@ pub use input::Usage;
 pub(crate) use input::for_keeping;
 pub use listener::Listeners;
 pub(crate) use listener::{bind_tcp, resolve};
+pub(crate) use metadata::retry_soon;
 pub(crate) use pending::{Pending, PendingLimits, Registration};
 pub use replies::{PartReply, Replies};
 pub(crate) use standby::inlet::CLOSED as STANDBY_HAS_CLOSED;

@@ -7,6 +7,7 @@ mod channels;
 mod clients;
 pub(crate) mod colocation;
 mod compat;
+mod completions;
 pub(crate) mod durability;
 pub(crate) mod fields;
 mod intake;
@@ -146,6 +147,7 @@ pub struct Server {
     pub(crate) attendant: OnceLock<Box<dyn Attend>>,
     /// The coordinators that use this node.
     pub coordinators: Coordinators,
+    pub(crate) completions: completions::Completions,
     /// The counters.
     pub stats: Stats,
     /// Slow commands, on a node.
@@ -244,6 +246,7 @@ impl Server {
             scripts: Scripts::default(),
             attendant: OnceLock::new(),
             coordinators: Coordinators::default(),
+            completions: Default::default(),
             stats,
             slowlog: SlowLog::default(),
             events: Events::default(),

@@ -120,6 +120,10 @@ pub struct ClusterHandle {
     pub(crate) forbids_eviction: AtomicBool,
     /// A switchover has stopped this node. Its standby might miss a flush, which no fence checks.
     pub(crate) is_halted: AtomicBool,
+    /// This coordinator hears no majority of the voters, or has heard no authority for longer than an election takes.
+    pub(crate) lacks_quorum: AtomicBool,
+    /// The leader sends the clients of this coordinator to others, which reach more nodes.
+    pub(crate) is_withdrawn: AtomicBool,
     pub(crate) outages: Outages,
     orders: mpsc::Sender<Order>,
     errands: Mutex<BTreeSet<Errand>>,
@@ -176,6 +180,8 @@ impl ClusterHandle {
             is_ending: AtomicBool::new(false),
             forbids_eviction: AtomicBool::new(false),
             is_halted: AtomicBool::new(false),
+            lacks_quorum: AtomicBool::new(false),
+            is_withdrawn: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
             lost_keys: AtomicU64::new(0),
         };

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The highest feature level that this release supports. At level 0, a cluster has no metadata. From level 2 on, its
-/// tables have tenures.
-pub(crate) const LEVEL: u16 = 2;
+/// tables have tenures. From level 3 on, standbys get completion records, and the leader replaces voters by itself.
+pub(crate) const LEVEL: u16 = 3;
 
 /// Identifies a state of the metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,6 +13,10 @@ pub const HEARTBEAT_MS: u64 = 500;
 pub const HEARTBEAT_GAP_MS: u64 = 5;
 /// A member that is silent for this long is considered frozen or cut off.
 pub const SILENT_MS: u64 = 1500;
+/// Requests wait this long at most for a new leader, after the last grant of the old one has expired.
+pub(crate) const ELECTION_MAX_MS: u64 = 4000;
+/// How long requests wait for a takeover. An election may have to precede it.
+pub(crate) const TAKEOVER_MAX_MS: u64 = 6000;
 /// Interval between ticks of the authority.
 pub const TICK_MS: u64 = 50;
 /// The same while the cluster is stable. Waking up is most of what an idle coordinator costs.

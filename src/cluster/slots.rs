@@ -175,6 +175,12 @@ impl SlotTable {
         }
     }
 
+    /// Returns whether the last takeover of a node's number followed a failure, and was no switchover.
+    pub(crate) fn has_failed_over(&self, index: usize) -> bool {
+        let pair = self.annex.as_ref().and_then(|annex| annex.pairs.get(&self.nodes[index].number));
+        pair.and_then(|pair| pair.takeovers.last()).is_some_and(|takeover| !takeover.is_planned)
+    }
+
     fn stream(&self, number: u16) -> Option<&Stream> {
         self.annex.as_ref()?.stream(number)
     }

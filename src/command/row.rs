@@ -2,6 +2,7 @@
 
 use crate::resp::{Args, Error, Proto, Reply};
 use crate::spec::Spec;
+use crate::spec::flag;
 use crate::state::{BlockingRequest, Server, Session};
 use crate::store::{self, Keyspace, Value};
 use std::ops::Deref;
@@ -158,3 +159,12 @@ pub trait Walk {
 
 /// Starts a command that runs in steps.
 pub type Start = fn(&mut Context<'_, '_>, Args<'_>) -> Result<Box<dyn Walk>, Error>;
+
+impl Command {
+    /// Returns whether running a request twice could differ from running it once: it may write, publish or take a lease.
+    #[inline]
+    pub(crate) fn has_effects(&self) -> bool {
+        self.flags & (flag::WRITE | flag::MAY_REPLICATE | flag::FILLS) != 0
+            || self.run.runs.is_some() && !self.has(flag::READONLY)
+    }
+}

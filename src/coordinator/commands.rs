@@ -244,7 +244,7 @@ impl Coordinator {
             if !Self::has_one_key(found) {
                 return self.try_later(call, since);
             }
-            if self.router.is_waiting_full() {
+            if self.router.is_waiting_full() || call.server.lacks_quorum() {
                 return call.reject_request(Error::CLUSTER_DOWN);
             }
         }

@@ -2,9 +2,8 @@
 //! its client. It reconnects automatically.
 //!
 //! A link does not decide whether its node is up: it waits for a reply as long as the control link considers the node
-//! up (`coordinator/backend/control.rs`). When the node goes down, all in-flight requests fail. When only the connection
-//! breaks, they fail once the node has closed its end, for a new connection or at the request of the control link:
-//! until then, it might still execute them.
+//! up (`coordinator/backend/control.rs`). `link/resumption.rs` deals with the requests that are in flight when the node
+//! goes down, or the connection breaks.
 //!
 //! A link to a cluster member announces the table by which requests are routed as soon as the worker adopts a new one.
 //! It never carries a request that was routed by table N before it has announced N or a later one, even if it
@@ -20,6 +19,8 @@ pub(super) mod holding;
 pub(super) mod participants;
 mod polling;
 mod queue;
+mod resumption;
+mod retained;
 mod sent_scripts;
 pub(super) mod tracker;
 pub(super) mod unsent;
@@ -45,6 +46,7 @@ use class::Class;
 use deliver::{Target, finish};
 use holding::Holding;
 use queue::{Expected, InFlight};
+use resumption::Uncertain;
 use sent_scripts::SentScripts;
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
@@ -58,6 +60,8 @@ use unsent::{Unsent, UnsentGuard};
 /// Minimum and maximum pause between attempts to connect: exponential backoff with jitter.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(1000);
+/// The longest pause while requests wait.
+const RETRY_HOLDING: Duration = Duration::from_millis(100);
 /// If a connection breaks that has lasted this long, the link reconnects immediately.
 const STABLE: Duration = Duration::from_millis(100);
 /// How long a node that has refused a request for lack of memory is assumed to be full.
@@ -92,8 +96,9 @@ pub(super) struct Link {
     attempts: Cell<u64>,
     /// Its client started tracking before the node joined.
     is_late: bool,
-    /// The requests sent on a broken connection, and why it broke. They fail when the node has closed it.
-    uncertain: RefCell<Option<(VecDeque<InFlight<Target>>, String)>>,
+    uncertain: RefCell<Option<Uncertain>>,
+    /// The cluster has or had standbys.
+    pub(super) has_pairs: Cell<bool>,
     state: Cell<State>,
     unsent: Unsent,
     /// Held while requests wait for a connection.
@@ -124,8 +129,9 @@ impl Link {
         unsent: Unsent,
     ) -> Rc<Self> {
         let is_late = tracker.as_ref().is_some_and(|tracker| tracker.is_complete.get());
-        let wire = Wire::new(control.server.clone(), stats, tracker);
+        let wire = Wire::new(control.server.clone(), stats, tracker, class != Class::Reads);
         let is_own = control.is_own();
+        wire.queue.borrow_mut().has_tags = is_own;
         Rc::new(Link {
             is_own,
             control,
@@ -137,6 +143,7 @@ impl Link {
             attempts: Cell::new(0),
             is_late,
             uncertain: RefCell::default(),
+            has_pairs: Cell::new(false),
             state: Cell::new(State::Idle),
             unsent,
             connecting: Cell::new(None),
@@ -186,6 +193,7 @@ impl Link {
         if matches!(self.state.get(), State::Connecting | State::Up) {
             self.wire.queue.borrow_mut().announce(epoch);
         }
+        self.register();
     }
 
     /// Ends the link, as the node has left the cluster. Requests that are sent or can be sent still get their replies.
@@ -264,13 +272,13 @@ impl Link {
         if let Some(error) = self.missing_database(envelope.highest_db) {
             return finish(target, Err(error.into()), since, &self.wire.stats);
         }
+        self.register();
         let mut queue = self.wire.queue.borrow_mut();
         if self.wire.is_too_large(queue.out.len()) {
             drop(queue);
             return self.refuse(target, since);
         }
-        let client = if self.is_own { envelope.client } else { 0 };
-        queue.push(Envelope { client, ..envelope }, since, target, encode);
+        queue.push(envelope, since, target, encode);
     }
 
     /// Refuses a request because the node does not read those before it.
@@ -310,7 +318,7 @@ impl Link {
         format!("{}-{:?}-{class}", self.worker, self.proto)
     }
 
-    /// Connects and completes the handshake.
+    /// Connects, completes the handshake, and settles the requests of the previous connection.
     async fn connect(&self) -> anyhow::Result<(Stream, Backend)> {
         self.attempts.set(self.attempts.get() + 1);
         let opening = Opening {
@@ -329,10 +337,12 @@ impl Link {
                 .map(|tracker| tracker.request(self.control.local().is_some())),
         };
         let epoch = || self.wire.queue.borrow_mut().begin(self.epoch.get());
-        let connected =
+        let (mut stream, backend) =
             self.control.connect_in_time(connect(&opening, self.control.up(), epoch)).await?;
         ensure!(!self.is_too_early(), "is in a takeover");
-        Ok(connected)
+        let report = self.ask_for_report(&mut stream, backend.term).await?;
+        self.resume(report);
+        Ok((stream, backend))
     }
 
     /// Ends the connection when the node goes down.
@@ -357,10 +367,14 @@ impl Link {
         // While the link was down, it announced nothing by itself.
         self.wire.queue.borrow_mut().announce(self.epoch.get());
         self.enter(State::Up);
+        self.register();
     }
 
     /// Fails the in-flight requests: all, or only those that were sent. Those that were not sent certainly did not run.
     fn fail(&self, all: bool, why: &str) {
+        if all && self.uncertain.borrow().as_ref().is_some_and(|it| it.is_closed) {
+            self.settle();
+        }
         let (sent, unsent) = self.wire.queue.borrow_mut().fail(all);
         self.finish_sent(sent, why);
         self.finish_with(unsent, Failure::CLUSTER_DOWN);
@@ -370,29 +384,6 @@ impl Link {
         if !sent.is_empty() {
             self.finish_with(sent, Failure::MayHaveRun(format!("node {} {why}", self.addr())));
         }
-    }
-
-    /// Handles a broken connection. Sent requests fail later, when the node has closed its end.
-    fn lose(&self, all: bool, why: String) {
-        let (sent, unsent) = self.wire.queue.borrow_mut().fail(all);
-        self.finish_with(unsent, Failure::CLUSTER_DOWN);
-        self.settle();
-        self.uncertain.replace(Some((sent, why)));
-    }
-
-    /// Fails the requests that were sent on the broken connection.
-    fn settle(&self) {
-        if let Some((sent, why)) = self.uncertain.take() {
-            self.finish_sent(sent, &why);
-        }
-    }
-
-    /// The same without a new connection, which would have made the node close the broken one.
-    async fn settle_unconnected(&self) {
-        if self.uncertain.borrow().as_ref().is_some_and(|(sent, _)| !sent.is_empty()) {
-            self.control.unlink(&self.name()).await;
-        }
-        self.settle();
     }
 
     fn finish_with(&self, failed: VecDeque<InFlight<Target>>, failure: Failure) {
@@ -421,7 +412,7 @@ impl Link {
         let mut complained = false;
         loop {
             if let Some(reason) = self.control.down() {
-                self.settle();
+                self.settle_closed();
                 self.go_down(&reason, &mut complained);
                 tokio::select! {
                     () = server.stopped() => return,
@@ -440,6 +431,7 @@ impl Link {
                         && let Some(error) = no_room(&error, self.addr())
                     {
                         self.settle_unconnected().await;
+                        self.settle();
                         return self.go_idle(error);
                     }
                     self.go_down(&format!("{error:#}"), &mut complained);
@@ -450,7 +442,6 @@ impl Link {
                     }
                 }
                 Ok((stream, backend)) => {
-                    self.settle();
                     if complained && self.speaks() {
                         tracing::info!(node = self.addr(), "node is back");
                     }
@@ -487,7 +478,8 @@ impl Link {
                             return self.fail(true, &reason);
                         }
                         Ended::GivenUp(reason) => {
-                            self.fail(!self.hold(), &reason);
+                            self.lose(!self.hold(), reason.to_string());
+                            self.settle_closed();
                             anyhow!("{reason}")
                         }
                         // The node may be up: unsent requests wait for the next connection.
@@ -511,7 +503,7 @@ impl Link {
                 () = self.news.notified() => {}
                 () = sleep(jittered) => {}
             }
-            pause = (pause * 2).min(RETRY_MAX);
+            pause = (pause * 2).min(if self.is_holding() { RETRY_HOLDING } else { RETRY_MAX });
         }
     }
 

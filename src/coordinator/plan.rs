@@ -34,7 +34,7 @@ pub(super) struct Envelope {
     pub(super) preamble: usize,
     /// The client has CLIENT NO-TOUCH on: accesses do not count.
     pub(super) is_quiet: bool,
-    /// The id of the client, for the slow log; 0 for none.
+    /// The id of the client; 0 for none.
     pub(super) client: u64,
 }
 

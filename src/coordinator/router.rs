@@ -2,6 +2,7 @@
 //! moving or being taken over, and routes these again when the table changes.
 
 mod colocation;
+mod inquiry;
 pub(super) mod lane;
 pub(super) mod placement;
 mod planner;
@@ -199,7 +200,11 @@ impl Router {
     pub(super) fn wait_max(&self) -> Duration {
         let allowed =
             Duration::from_millis(self.server.config.number_of(Setting::BackendTimeoutMs));
-        if self.has_pairs() { allowed.max(TAKEOVER_MAX) } else { allowed }
+        match self.has_pairs() {
+            true if self.server.lacks_quorum() => Duration::ZERO,
+            true => allowed.max(TAKEOVER_MAX),
+            false => allowed,
+        }
     }
 
     /// Waits until the waiting requests must be routed again, even without another table.

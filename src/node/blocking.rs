@@ -8,6 +8,7 @@
 mod delegated;
 
 use super::member::{LeaseGuard, Member};
+use super::recording::Recording;
 use super::{Node, locked};
 use crate::cluster::{now_ms, slot_of};
 use crate::command::{
@@ -212,11 +213,13 @@ impl Node {
         finish(&mut cx);
         let reply = match attempted {
             Ok(Some(mut reply)) => {
-                drop(keyspace);
-                return call.answer(|_, out| {
+                let recording = Recording::begin(call, || found.row.has_effects());
+                let outcome = call.answer(|_, out| {
                     out.append(&mut reply);
                     Ok(())
                 });
+                recording.into_iter().for_each(|it| it.end(call));
+                return outcome;
             }
             Ok(None) => None,
             Err(error) => Some(error),

@@ -1,5 +1,5 @@
-//! What a standby gets from its owner beside the keys: prepared transactions, the outcomes of delegated requests, scripts
-//! and function libraries.
+//! What a standby gets from its owner beside the keys: prepared transactions, the outcomes of delegated requests,
+//! completion records, scripts and function libraries.
 
 use crate::command::lookup;
 use crate::command::scripting::libraries;
@@ -16,6 +16,7 @@ pub(crate) fn register(server: &Arc<Server>) {
     server.notes.register(Kind::Ledger, Branches(Arc::downgrade(server)));
     server.notes.register(Kind::Waits, Waits);
     server.notes.register(Kind::Libraries, Code);
+    server.notes.register(Kind::Completions, Completions);
 }
 
 /// Puts what a standby has received into effect, before it serves.
@@ -28,6 +29,7 @@ pub(crate) fn take_over(server: &Server) {
 pub(crate) fn abdicate(server: &Server) {
     server.ledger.abdicate();
     server.ledger.forget_notes();
+    server.completions.forget_notes();
     server.waiters.delegated.abdicate();
     server.waiters.delegated.forget_notes();
 }
@@ -67,6 +69,22 @@ impl Noted<Server> for Waits {
 
     fn apply(&self, server: &Server, note: &[u8]) -> Result<(), Damaged> {
         server.waiters.delegated.apply_note(note).ok_or(Damaged)
+    }
+}
+
+struct Completions;
+
+impl Noted<Server> for Completions {
+    fn note_all(&self, server: &Server) {
+        server.completions.note_all();
+    }
+
+    fn reset(&self, server: &Server) {
+        server.completions.forget_notes();
+    }
+
+    fn apply(&self, server: &Server, note: &[u8]) -> Result<(), Damaged> {
+        server.completions.apply_note(note).ok_or(Damaged)
     }
 }
 

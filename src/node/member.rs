@@ -3,7 +3,7 @@
 use crate::cluster::{ClusterHandle, Entered, Fences, Refusal, now_ms, slot_of};
 use crate::command::{Found, Group, Route, flag, slot_is_moving};
 use crate::resp::{Args, Error, ErrorCode};
-use crate::server::{Server, Session};
+use crate::server::{Server, Session, retry_soon};
 use crate::state::LOADING;
 use std::sync::Arc;
 
@@ -86,6 +86,20 @@ impl Member {
     /// clients know nothing of a cluster.
     fn no_lease(&self) -> Error {
         if self.server.process.is_closing() { LOADING } else { NO_LEASE }
+    }
+
+    /// Returns whether a refused request of a link waits for the next leader to renew the lease. If so, it is retried.
+    #[cold]
+    pub(super) fn awaits_lease(&self, session: &Session, error: &Error) -> bool {
+        let until_ms = self.cluster.fences.as_ref().map_or(0, |it| it.current().until_ms());
+        let waits = *error == NO_LEASE
+            && session.client.recorder.get().is_some()
+            && !self.cluster.stop.is_sealed()
+            && self.server.expects_renewal(until_ms);
+        if waits {
+            retry_soon(session);
+        }
+        waits
     }
 
     /// Checks a request for a single key, given its slot.
@@ -266,7 +280,10 @@ impl Member {
             }
             entered
         };
-        match guard.entered.get_or_insert_with(enter).check(slot) {
+        let entered = guard.entered.get_or_insert_with(enter);
+        match entered.check(slot) {
+            // If the lease ended during the batch, the client would lose its connection. A link recovers from that.
+            Ok(()) if session.is_local() && entered.is_ending() => Err(Refusal::NoLease),
             // Copies need no lease, since nobody can read them yet. After a restart of the authority, their current
             // owner may get a lease earlier than this node, and sends the last changes at once.
             Err(_)

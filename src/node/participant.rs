@@ -11,8 +11,9 @@ mod draft;
 mod listing;
 
 use super::member::NO_LEASE;
-use super::{Node, intake};
+use super::{Node, intake, recording};
 use crate::cluster::commit::{Commit, Party};
+use crate::cluster::failover::records::REPLY_BYTES_MAX;
 use crate::cluster::{Fence, now_ms, slot_of};
 use crate::command::{NO_PARTS, flag, lookup};
 use crate::resp::{Args, Error, Output, Proto, Reply};
@@ -86,7 +87,18 @@ impl Node {
             Verb::Time { unix_ms, elapsed_ms } => {
                 ledger.set_time(id, (unix_ms, elapsed_ms), call.now)
             }
-            Verb::End => ledger.end(id),
+            Verb::Register => recording::register(call, id)?,
+            Verb::Confirm { number } => {
+                server
+                    .completions
+                    .confirm(call.session.client.recorder.get().ok_or(NO_PARTS)?, number);
+            }
+            Verb::Report => return recording::report(server, id, reply),
+            Verb::Outcome => return recording::outcome(server, id, reply),
+            Verb::End => {
+                ledger.end(id);
+                server.waiters.delegated.forget(&server.replication, id);
+            }
             Verb::Seal => ledger.seal(id),
             Verb::Commit { bytes_max } => {
                 let due = ledger.commit(id)?;
@@ -146,10 +158,19 @@ impl Node {
                 let parties = parties.chunks(Party::BYTES).map(Party::decode);
                 let mut others: Vec<_> = parties.collect::<Option<_>>().ok_or(Error::SYNTAX)?;
                 others.retain(|party| party.node != cluster.id);
-                ledger.work(id, |work| match needs_room || work.receives_value {
-                    true => apply::make_room(server, &self.store, work, call.now),
-                    false => Ok(()),
+                let keeps_outcome = server.hides_failovers();
+                ledger.work(id, |work| {
+                    work.keeps_outcome = keeps_outcome;
+                    match needs_room || work.receives_value {
+                        true => apply::make_room(server, &self.store, work, call.now),
+                        false => Ok(()),
+                    }
                 })?;
+                if keeps_outcome {
+                    let outcomes = &server.waiters.delegated;
+                    outcomes.add(id, call.session.client.clone(), Arc::default());
+                    outcomes.note(&server.replication, id, bytes::Bytes::new());
+                }
                 ledger.prepare(id, Commit::prepare(epoch, others))?;
                 if ledger.has_others(id) {
                     server.reply_durably(call.session);
@@ -230,7 +251,13 @@ async fn review(server: Arc<Server>, store: Arc<Store>) {
             session.in_exec = true;
             let mut unread = Output::default();
             let reply = &mut Reply::new(&mut unread, Proto::Resp2);
-            apply::apply((&server, &store, server.stats.worker(0)), &mut session, due, 0, reply);
+            apply::apply(
+                (&server, &store, server.stats.worker(0)),
+                &mut session,
+                due,
+                REPLY_BYTES_MAX,
+                reply,
+            );
         }
     }
 }

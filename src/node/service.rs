@@ -1,11 +1,13 @@
 //! The path of a batch of requests through a node.
 
 use super::member::LeaseGuard;
+use super::recording::Recording;
 use super::{Node, blocking, intake, locked, prefetch, transaction};
-use crate::command::{Context, Found, Group, flag, queued, stored_bytes};
+use crate::command::{Context, Found, Group, Lock, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, ErrorCode, Reply};
 use crate::server::replicas;
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
+use crate::state::Trial;
 use crate::stats::Event;
 use crate::store::{Keyspace, LockSet, Policy};
 
@@ -107,6 +109,10 @@ impl Service for Node {
         if let Some(member) = self.member.as_ref().filter(|_| !call.session.is_local())
             && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
         {
+            if member.awaits_lease(call.session, &error) {
+                call.session.queue = Some(Box::new(queue));
+                return Outcome::Wait;
+            }
             return call.reject_request(error);
         }
         if call.server.intake.is_on()
@@ -214,6 +220,9 @@ impl Node {
                 member.admit(guard, call.session, found, *args)
             };
             if let Err(error) = admitted {
+                if member.awaits_lease(call.session, &error) {
+                    return Outcome::Wait;
+                }
                 if call.session.reads_replicas
                     && error.kind() == ErrorCode::Moved
                     && let Some(relay) = &self.relay
@@ -246,6 +255,10 @@ impl Node {
         call.session.client.note_command(found.id);
         if let Some(start) = found.row.run.walk {
             keyspace.release();
+            // A walk takes many rounds, so its record says only that it has begun.
+            Recording::begin(call, || found.row.has_effects())
+                .into_iter()
+                .for_each(|it| it.end(call));
             return self.walk(call, found, *args, start);
         }
         if found.row.run.wait.is_some() && !call.session.in_exec {
@@ -275,13 +288,33 @@ impl Node {
             {
                 break 'done outcome;
             }
-            run(call, keyspace, found, *args)
+            let recording = Recording::begin(call, || found.row.has_effects());
+            if recording.is_some() && found.row.lock == Lock::None && keyspace.lock_key(0).is_err()
+            {
+                break 'done call.reject_request(server.scripts.running.busy());
+            }
+            let outcome = run(call, keyspace, found, *args);
+            if let Some(recording) = recording
+                && outcome != Outcome::Wait
+                && !is_returned(call, found)
+            {
+                recording.end(call);
+            }
+            outcome
         };
         if *is_shared || !is_held {
             keyspace.release();
         }
         outcome
     }
+}
+
+/// Returns whether a script was undone or skipped. It has no record, as the scripts behind it must follow it again.
+#[inline]
+fn is_returned(call: &Call<'_>, found: Found) -> bool {
+    found.row.run.runs.is_some()
+        && call.session.trial == Trial::Returned
+        && found.full_name == "larder|try"
 }
 
 /// Refuses a write that the node could not keep.

@@ -1,5 +1,6 @@
 //! Executes a transaction (EXEC) on a node.
 
+use super::recording::Recording;
 use super::{blocking, locked};
 use crate::cluster::slot_of;
 use crate::command::{
@@ -36,7 +37,11 @@ pub(super) fn execute(
         found.row.lock.is_whole()
             || found.row.group == Group::Scripting && found.row.has(flag::WRITE)
     };
-    let locked = if queued(queue).any(is_whole) {
+    let recording =
+        Recording::begin(call, || queued(queue).any(|(found, _)| found.row.has_effects()));
+    // Nor between a message and its completion record.
+    let has_no_keys = || queued(queue).all(|(found, _)| found.row.keys.is_none());
+    let locked = if queued(queue).any(is_whole) || recording.is_some() && has_no_keys() {
         store.request_all(db, now)
     } else {
         let keys = queued(queue)
@@ -84,7 +89,7 @@ pub(super) fn execute(
             });
         }
     }
-    call.answer(|session, reply| {
+    let outcome = call.answer(|session, reply| {
         let mut cx = Context::new(server, session, &mut keyspace);
         execute_each(&mut cx, queue, stats, reply);
         // Blocked clients get their elements before those can be evicted.
@@ -92,7 +97,9 @@ pub(super) fn execute(
         server.timed(Event::EvictionCycle, || cx.keyspace.resume_eviction());
         blocking::finish(&mut cx);
         Ok(())
-    })
+    });
+    recording.into_iter().for_each(|it| it.end(call));
+    outcome
 }
 
 /// Returns the slots that a transaction must find unlocked. An empty one needs none: by it, a coordinator asks about

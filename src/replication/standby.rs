@@ -277,8 +277,12 @@ impl Task {
     /// Sends what has changed, and waits until it is applied.
     async fn send_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
-        let ((round, mut notes), position) =
-            backlog.journal.cut(|| self.outflow.cut().map(|cut| (cut, next_position())))?;
+        let (round, mut notes, position) = backlog.journal.cut(|| {
+            self.outflow.cut().map(|(round, mut notes)| {
+                self.server.completions.end_round(&mut notes);
+                (round, notes, next_position())
+            })
+        })?;
         if self.server.saves.is_torn.load(SeqCst) {
             // The round has a part of a script. An error would revoke the standby, which must take over instead.
             std::future::pending::<()>().await;

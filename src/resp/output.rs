@@ -1,6 +1,7 @@
 //! Data to be written to a peer: small replies in one buffer, large values by reference.
 
 use bytes::{Buf, Bytes, BytesMut};
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
@@ -136,6 +137,31 @@ impl Output {
         }
         self.extend(&other.tail);
         other.tail.clear();
+    }
+
+    /// Appends the last `bytes` bytes to another output, and keeps them. Large values are shared.
+    pub(crate) fn copy_end(&self, bytes: usize, to: &mut Output) {
+        let (mut first, mut covered) = (self.segments.len(), self.tail.len());
+        while covered < bytes {
+            first -= 1;
+            covered += self.segments[first].len();
+        }
+        let mut skipped = covered - bytes;
+        for segment in self.segments.range(first..) {
+            to.extend_part(segment, &segment[std::mem::take(&mut skipped)..]);
+        }
+        to.extend(&self.tail[skipped..]);
+    }
+
+    /// Returns the last `bytes` bytes.
+    #[inline]
+    pub(crate) fn end(&self, bytes: usize) -> Cow<'_, [u8]> {
+        if let Some(start) = self.tail.len().checked_sub(bytes) {
+            return Cow::Borrowed(&self.tail[start..]);
+        }
+        let mut copy = Output::default();
+        self.copy_end(bytes, &mut copy);
+        Cow::Owned(copy.take().into())
     }
 
     /// Returns the first bytes: the whole content, if it is short.

@@ -289,6 +289,7 @@ fn step(
     if let Err(error) = found.and_then(|found| answer(server, session, (found, args), output)) {
         Reply::new(output, session.proto()).error(&error);
     }
+    session.client.count_answered(1);
     Some(length)
 }
 
@@ -341,7 +342,9 @@ fn refuse_whole(
     let (mut at, mut decoder, mut replies) = (0, Decoder::default(), Output::default());
     // These replies are the same in both versions of the protocol.
     let reply = &mut Reply::new(&mut replies, Proto::Resp2);
+    let mut count = 0;
     loop {
+        count += 1;
         let decoded = decoder.decode(&requests[at..], limits(server, true, true)).ok()??;
         let args = decoder.args(&requests[at..], &decoded);
         if at == 0 && !args.is(0, "MULTI") {
@@ -357,6 +360,7 @@ fn refuse_whole(
         at += decoded.length;
         if is_last {
             output.append(&mut replies);
+            session.client.count_answered(count);
             return Some(at);
         }
     }

@@ -87,7 +87,7 @@ pub(super) fn refusal(server: &Server, session: &Session, found: Found) -> Optio
 }
 
 /// Returns whether a request of such a client waits, and if so, has it retried. It waits in the first moments of a
-/// start, and while a lone server saves for its stop.
+/// start, during an election, and while a lone server saves for its stop.
 pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: Args<'_>) -> bool {
     let patience = match server.role {
         Role::Coordinator => FIRST_GRANT,
@@ -99,7 +99,11 @@ pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: A
     let waits = (names_user && !server.metadata.is_leased() && server.metadata.is_in_doubt()
         || refusal(server, session, found).is_some())
         && (server.started.elapsed() < patience
-            || server.withholds_keys() && server.phase() == Phase::Draining)
+            || server.withholds_keys() && server.phase() == Phase::Draining
+            || server.role == Role::Coordinator
+                && server.hides_failovers()
+                && !server.withholds_keys()
+                && server.expects_renewal(server.metadata.granted_until_ms()))
         && !server.is_stopping();
     if waits {
         retry_soon(session);
@@ -107,7 +111,7 @@ pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: A
     waits
 }
 
-pub(super) fn retry_soon(session: &Session) {
+pub(crate) fn retry_soon(session: &Session) {
     let client = session.client.clone();
     spawn_local(async move {
         sleep(RETRY).await;

@@ -110,6 +110,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
         server.stats.expire_cycle_ns.fetch_add(cycle.elapsed().as_nanos() as u64, Relaxed);
         server.tracking.send_invalidations();
         server.waiters.delegated.sweep(&server.replication, now);
+        server.completions.sweep(&server.replication, now);
         store.fills.visit_vacant(|db, key| server.waiters.offer_fill(&store, now, db, key));
         if !server.waiters.is_empty() {
             server.waiters.offer_again(&store, now, Instant::now());

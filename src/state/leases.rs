@@ -116,12 +116,12 @@ impl LeaseGate {
         self.state.fetch_and(!EXECUTING, SeqCst);
     }
 
-    fn close(&self) {
+    pub(super) fn close(&self) {
         self.state.fetch_or(CLOSED, SeqCst);
     }
 
     /// Waits until no batch is running, for at most [`WAIT_MAX`].
-    fn wait(&self) -> Result<(), Error> {
+    pub(super) fn wait(&self) -> Result<(), Error> {
         let began = Instant::now();
         while self.state.load(SeqCst) & EXECUTING != 0 {
             if began.elapsed() >= WAIT_MAX {

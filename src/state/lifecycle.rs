@@ -3,7 +3,7 @@
 use super::durability::saves::AtStop;
 use super::process::Process;
 use super::{Role, Server};
-use crate::cluster::{ClusterHandle, MemberState, NodeId, stop};
+use crate::cluster::{ClusterHandle, ELECTION_MAX_MS, MemberState, NodeId, now_ms, stop};
 use crate::config::Setting;
 use crate::config::file::FILE;
 use crate::durable::deferred;
@@ -110,6 +110,23 @@ impl Server {
         } else {
             Phase::Serving
         }
+    }
+
+    /// Returns whether nodes keep completion records, by which requests outlast a failover.
+    pub(crate) fn hides_failovers(&self) -> bool {
+        self.metadata.level() >= 3
+            && self.cluster_handle().is_some_and(|it| it.routes.borrow().has_pairs())
+    }
+
+    /// Returns whether no election or takeover is to be expected, so that requests would wait in vain.
+    pub(crate) fn lacks_quorum(&self) -> bool {
+        let coordinator = self.local_coordinator.get().map_or(self, Arc::as_ref);
+        coordinator.cluster_handle().is_some_and(|it| it.lacks_quorum.load(Relaxed))
+    }
+
+    /// Returns whether a new leader may soon renew a lease that has ended at this time.
+    pub(crate) fn expects_renewal(&self, until_ms: u64) -> bool {
+        until_ms > 0 && now_ms().saturating_sub(until_ms) < ELECTION_MAX_MS && !self.lacks_quorum()
     }
 
     /// Returns why new clients should go elsewhere, if so.

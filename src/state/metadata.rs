@@ -94,6 +94,10 @@ impl MetadataHandle {
         self.until_ms.load(Acquire) > 0
     }
 
+    pub(crate) fn granted_until_ms(&self) -> u64 {
+        self.until_ms.load(Acquire)
+    }
+
     /// Returns whether the last grant holds.
     pub(crate) fn is_granted(&self) -> bool {
         now_ms() < self.until_ms.load(Acquire)

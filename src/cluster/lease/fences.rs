@@ -4,6 +4,9 @@ use super::clock::now_ms;
 use super::fence::{Fence, Refusal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// Few batches take longer than this.
+const BATCH_MS: u64 = 200;
+
 /// One fence per worker. All are the same, except while a new one is being published.
 ///
 /// Only publishing contends with the workers for these locks. Once it is done, no request that started under an older
@@ -61,6 +64,12 @@ impl Entered<'_> {
     /// Returns whether requests for all slots may be executed.
     pub(crate) fn serves_all(&self) -> bool {
         self.fence.has_all() && self.check(0).is_ok()
+    }
+
+    /// Returns whether the lease may end during the batch.
+    #[inline]
+    pub(crate) fn is_ending(&self) -> bool {
+        !self.fence.holds(self.now_ms + BATCH_MS) && !self.fence.has_all()
     }
 
     /// Returns when the batch started.

@@ -14,6 +14,8 @@ pub(crate) struct Batch {
     pub(crate) requests: BytesMut,
     /// The number of replies.
     pub(crate) count: usize,
+    /// The last request is the EXEC of a client.
+    pub(crate) is_exec: bool,
     pub(crate) answer: oneshot::Sender<NodeReply>,
 }
 

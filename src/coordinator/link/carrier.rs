@@ -74,6 +74,8 @@ pub(crate) struct Wire {
     /// Receives the node's invalidation messages.
     pub(crate) tracker: Option<Rc<Tracker>>,
     withholding: Withholding,
+    /// False on a link for reads, which has no completion records. A confirmation would wait for the standby.
+    has_writes: bool,
 }
 
 impl Wire {
@@ -82,8 +84,10 @@ impl Wire {
         server: Arc<Server>,
         stats: Arc<WorkerStats>,
         tracker: Option<Rc<Tracker>>,
+        has_writes: bool,
     ) -> Self {
         Wire {
+            has_writes,
             server,
             stats,
             queue: RefCell::default(),
@@ -226,6 +230,8 @@ impl Carrier<'_> {
                     if let Err(reason) = self.deliver() {
                         return Poll::Ready(Ended::Lost(reason));
                     }
+                    let confirms = self.wire.has_writes && !self.wire.is_retired.get();
+                    self.wire.queue.borrow_mut().release(read, confirms);
                     taken += read;
                     if taken >= BYTES_PER_TURN {
                         break;
@@ -267,6 +273,10 @@ impl Carrier<'_> {
     /// Sends queued requests. Returns whether the rest has to wait for the next turn.
     fn write(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let mut queue = self.wire.queue.borrow_mut();
+        if queue.out.is_empty() {
+            return Ok(false);
+        }
+        queue.retain();
         let mut left = WRITTEN_PER_TURN;
         while !queue.out.is_empty() {
             queue.out.write_to(|slices| {
@@ -356,6 +366,10 @@ impl Carrier<'_> {
                 Expected::Select => {
                     let text = String::from_utf8_lossy(&reply[1..]).trim_end().to_owned();
                     return Err(format!("refused to select a database ({text})"));
+                }
+                Expected::Registered => {
+                    self.wire.queue.borrow_mut().note_registered(reply[0] != b'-');
+                    continue;
                 }
                 Expected::Announced { .. } | Expected::Nothing => continue,
             };

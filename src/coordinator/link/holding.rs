@@ -1,15 +1,17 @@
-//! While a node with a standby in sync is down, its links keep their unsent requests: for the standby, or for the node if
+//! While a node with a standby in sync is down, its links keep their requests: for the standby, or for the node if
 //! it comes back first.
 
 use super::queue::Expected;
 use super::{Link, State};
+use crate::cluster::TAKEOVER_MAX_MS;
 use crate::server::sleep;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// How long requests wait for a takeover. An election may have to precede it.
-pub(crate) const TAKEOVER_MAX: Duration = Duration::from_secs(6);
+pub(crate) const TAKEOVER_MAX: Duration = Duration::from_millis(TAKEOVER_MAX_MS);
+/// Interval at which held requests check that a takeover is still possible.
+const CHECK: Duration = Duration::from_millis(100);
 
 /// What a link knows of takeovers.
 #[derive(Default)]
@@ -19,7 +21,7 @@ pub(super) struct Holding {
     is_under_way: Cell<bool>,
     /// Set from the loss of a connection until the next one.
     until: Cell<Option<Instant>>,
-    /// A takeover has ended meanwhile. The node has no standby yet, but the link is about to connect.
+    /// A takeover has ended meanwhile, or the node has dropped its standby. Either way, the link is about to connect.
     is_resuming: Cell<bool>,
 }
 
@@ -34,8 +36,9 @@ impl Holding {
 impl Link {
     /// Takes what a table says of the node's standby.
     pub(crate) fn follow_pair(self: &Rc<Self>, is_protected: bool, is_under_way: bool) {
-        self.holding.is_protected.set(is_protected || is_under_way);
-        if self.holding.is_under_way.replace(is_under_way) && !is_under_way {
+        let was_protected = self.holding.is_protected.replace(is_protected || is_under_way);
+        let was_under_way = self.holding.is_under_way.replace(is_under_way);
+        if !is_under_way && (was_under_way || was_protected && !is_protected) {
             self.holding
                 .is_resuming
                 .set(self.holding.until.get().is_some() && !self.is_known_down.get());
@@ -46,11 +49,12 @@ impl Link {
         }
     }
 
-    fn may_hold(&self) -> bool {
+    pub(super) fn may_hold(&self) -> bool {
         let is_in_time = || self.holding.until.get().is_none_or(|until| Instant::now() < until);
         (self.holding.is_protected.get() || self.holding.is_resuming.get())
             && !self.is_retired()
             && is_in_time()
+            && !self.control.server.lacks_quorum()
     }
 
     /// Returns whether it is down, but keeps requests.
@@ -76,20 +80,25 @@ impl Link {
         self.holding.until.set(Some(until));
         let link = Rc::downgrade(self);
         tokio::task::spawn_local(async move {
-            while let Some(left) = until.checked_duration_since(Instant::now()) {
-                sleep(left).await;
-            }
-            if let Some(link) =
-                link.upgrade().filter(|link| link.holding.until.get() == Some(until))
-            {
-                link.fail(true, "is down");
+            let is_current = |link: &Rc<Link>| link.holding.until.get() == Some(until);
+            while let Some(link) = link.upgrade().filter(is_current) {
+                let is_over = Instant::now() >= until;
+                if is_over || link.control.server.lacks_quorum() {
+                    link.fail(true, "is down");
+                }
+                if is_over {
+                    return;
+                }
+                drop(link);
+                sleep(CHECK).await;
             }
         });
     }
 
     pub(in crate::coordinator) fn has_requests(&self) -> bool {
         let queue = self.wire.queue.borrow();
-        queue.in_flight.iter().any(|one| matches!(one.expected, Expected::Reply(_)))
+        self.uncertain.borrow().is_some()
+            || queue.in_flight.iter().any(|one| matches!(one.expected, Expected::Reply(_)))
     }
 
     /// Returns whether a new connection would carry requests to a process that does not serve them.
@@ -97,13 +106,28 @@ impl Link {
         self.holding.is_under_way.get() && self.has_requests()
     }
 
-    /// Gives a new link the requests that wait for its node's predecessor.
-    pub(crate) fn inherit(self: &Rc<Self>, former: &Link) {
-        if former.may_hold() && !former.is_connected() && former.has_requests() {
-            self.wire.queue.swap(&former.wire.queue);
-            self.ensure_started();
-            self.wire.queue.borrow_mut().announce(self.epoch.get());
-            former.holding.until.get().into_iter().for_each(|until| self.hold_until(until));
+    /// Gives a new link the requests that wait for its node's predecessor. After a switchover, the predecessor still
+    /// answers those that it has got. If it `has_failed`, it never will, even if this coordinator can reach it.
+    pub(crate) fn inherit(self: &Rc<Self>, former: &Link, has_failed: bool) {
+        if !former.may_hold() || !former.has_requests() {
+            return;
         }
+        if former.is_connected() {
+            if !has_failed || former.wire.queue.borrow().retained.is_none() {
+                return;
+            }
+            former.lose(false, "was replaced by its standby".to_owned());
+            former.wire.queue.borrow_mut().wake();
+        }
+        self.wire.queue.swap(&former.wire.queue);
+        self.uncertain.swap(&former.uncertain);
+        self.wire.queue.borrow_mut().has_tags = self.is_own;
+        self.ensure_started();
+        self.wire.queue.borrow_mut().announce(self.epoch.get());
+        self.holding.is_resuming.set(true);
+        self.hold_until(
+            former.holding.until.get().unwrap_or_else(|| Instant::now() + TAKEOVER_MAX),
+        );
+        self.settle_closed();
     }
 }

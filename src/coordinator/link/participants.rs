@@ -36,8 +36,11 @@ pub(crate) struct Inbox {
 
 impl Inbox {
     pub(crate) fn new() -> Rc<Self> {
+        Inbox::with_id(fastrand::i64(0..).unsigned_abs())
+    }
+
+    pub(crate) fn with_id(id: u64) -> Rc<Self> {
         let (missing, replies, refusal, changed) = Default::default();
-        let id = fastrand::i64(0..).unsigned_abs();
         Rc::new(Inbox { id, missing, replies, refusal, changed })
     }
 
@@ -52,6 +55,11 @@ impl Inbox {
     /// Does the same, and returns the replies that were to be kept, in the order of the requests.
     pub(crate) async fn replies(&self) -> Result<Vec<Bytes>, Error> {
         self.answered().await.map(|()| self.replies.take())
+    }
+
+    /// Returns one of the replies that were to be kept, if it has arrived.
+    pub(crate) fn arrived(&self, place: usize) -> Option<Bytes> {
+        self.replies.borrow().get(place).filter(|reply| !reply.is_empty()).cloned()
     }
 
     fn fill(&self, place: Option<usize>, reply: Result<Bytes, Error>) {

@@ -5,11 +5,14 @@
 //! has released them, and a node that does not know table n yet asks for it. So an announcement keeps its position in
 //! the order even if the connection breaks ([`Queue::begin`]).
 
+use super::retained::Retained;
 use crate::cluster::Epoch;
 use crate::coordinator::plan::Envelope;
 use crate::resp::{ArgsBuf, Output};
 use crate::state::reports::put_client_tag;
+use crate::state::transactions::ledger::verb::Verb;
 use crate::stats::Timestamp;
+use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::task::Waker;
 
@@ -33,6 +36,8 @@ pub(crate) enum Expected<T> {
     Select,
     /// An auxiliary command, whose reply is ignored: a redis-server may not know it.
     Nothing,
+    /// The registration for completion records.
+    Registered,
     /// An announcement; `before` is the epoch that was announced previously.
     Announced { before: Epoch },
 }
@@ -41,7 +46,7 @@ pub(crate) enum Expected<T> {
 pub(crate) struct InFlight<T> {
     pub(crate) expected: Expected<T>,
     /// The position where it starts, among all bytes ever queued.
-    begin: u64,
+    pub(super) begin: u64,
     /// The position where it ends.
     pub(crate) end: u64,
     pub(crate) since: Timestamp,
@@ -49,6 +54,16 @@ pub(crate) struct InFlight<T> {
     db: u8,
     /// The highest database that it uses or selects.
     highest_db: u8,
+    /// The id of its client; 0 for none.
+    pub(super) client: u64,
+}
+
+/// Requests that were queued together, such as those from MULTI to EXEC. They are sent again together.
+pub(super) struct Group<T> {
+    pub(super) encoded: Bytes,
+    /// How many of them have got their replies.
+    pub(super) answered: usize,
+    pub(super) unanswered: Vec<InFlight<T>>,
 }
 
 /// Unsent bytes, and requests in flight.
@@ -61,6 +76,10 @@ pub(crate) struct Queue<T> {
     pub(crate) db: Option<u8>,
     /// The client that the last tag has named (`state/reports.rs`).
     client: u64,
+    /// Requests carry such tags.
+    pub(super) has_tags: bool,
+    /// Set if the connection is registered for completion records.
+    pub(super) retained: Option<Retained>,
     /// The node is busy with a script and may refuse any SELECT, so each request has its own.
     is_busy: bool,
     /// The epoch of the last announcement, sent or queued.
@@ -80,6 +99,8 @@ impl<T> Default for Queue<T> {
             queued: 0,
             db: None,
             client: 0,
+            has_tags: false,
+            retained: None,
             is_busy: false,
             epoch: Epoch::default(),
             held_back: 0,
@@ -99,8 +120,9 @@ impl<T: Receiver> Queue<T> {
         encode: impl FnOnce(&mut Output),
     ) {
         let (unsent, first, begin) = (self.out.len(), self.in_flight.len(), self.queued);
-        let in_flight = |expected| InFlight { expected, begin, end: begin, since, db, highest_db };
-        if self.client != client {
+        let in_flight =
+            |expected| InFlight { expected, begin, end: begin, since, db, highest_db, client };
+        if self.has_tags && self.client != client {
             self.client = client;
             put_client_tag(self.out.buffer(), client);
         }
@@ -130,23 +152,76 @@ impl<T: Receiver> Queue<T> {
         if epoch <= self.epoch {
             return;
         }
-        let (unsent, first, begin) = (self.out.len(), self.in_flight.len(), self.queued);
         let expected = Expected::Announced { before: std::mem::replace(&mut self.epoch, epoch) };
-        ArgsBuf::build(&[b"LARDER", b"EPOCH", epoch.to_string().as_bytes()])
-            .args()
-            .encode_into(self.out.buffer());
-        // It needs no database, and the requests that follow rely on the selected one.
-        let db = self.db.unwrap_or_default();
-        let since = Timestamp::now();
-        self.in_flight.push_back(InFlight {
-            expected,
-            begin,
-            end: begin,
-            since,
-            db,
-            highest_db: 0,
-        });
-        self.queued_behind(unsent, first);
+        let request = ArgsBuf::build(&[b"LARDER", b"EPOCH", epoch.to_string().as_bytes()]);
+        self.insert_own(self.in_flight.len(), expected, |out| request.args().encode_into(out));
+    }
+
+    /// Registers the connection for completion records, ahead of all unsent requests. A busy node would refuse that.
+    pub(super) fn register(&mut self) {
+        if self.retained.is_none() && !self.is_busy {
+            let (id, sent) = (self.retained.insert(Retained::new()).id, self.sent());
+            let at = self.in_flight.partition_point(|request| request.begin < sent);
+            self.insert_own(at, Expected::Registered, |out| Verb::Register.encode(out, id, 0));
+        }
+    }
+
+    /// Takes the node's reply to the registration.
+    pub(super) fn note_registered(&mut self, is_accepted: bool) {
+        match &mut self.retained {
+            Some(retained) if is_accepted => {
+                (retained.answered, retained.is_registered) = (0, true)
+            }
+            refused => *refused = None,
+        }
+    }
+
+    /// Keeps a copy of the bytes that are about to be sent, if they may have to be sent again.
+    pub(super) fn retain(&mut self) {
+        self.retained.iter_mut().for_each(|it| it.add(&self.out, self.queued));
+    }
+
+    /// Drops the copies of answered requests. With `confirms`, lets the node drop its records of them now and then.
+    pub(super) fn release(&mut self, reply_bytes: usize, confirms: bool) {
+        let Some(retained) = &mut self.retained else { return };
+        retained.drop_before(self.in_flight.front().map_or(self.queued, |oldest| oldest.begin));
+        if confirms && let Some(number) = retained.due_confirmation(reply_bytes) {
+            let (id, at) = (retained.id, self.in_flight.len());
+            self.insert_own(at, Expected::Nothing, |out| {
+                Verb::Confirm { number }.encode(out, id, 0)
+            });
+        }
+    }
+
+    /// Puts requests of a broken connection back, ahead of all others. Nothing may have been sent on the next one yet.
+    pub(super) fn put_back(&mut self, groups: Vec<Group<T>>) {
+        let (mut bytes, mut requests) = (Output::default(), Vec::new());
+        for Group { encoded, answered, unanswered } in groups {
+            let Some(&InFlight { since, db, highest_db, client, .. }) = unanswered.first() else {
+                continue;
+            };
+            let begin = bytes.len() as u64;
+            select(db).args().encode_into(bytes.buffer());
+            bytes.extend_shared(&encoded);
+            let end = bytes.len() as u64;
+            let before =
+                [Expected::Select].into_iter().chain((0..answered).map(|_| Expected::Nothing));
+            let all = before.chain(unanswered.into_iter().map(|request| request.expected));
+            requests.extend(all.map(|expected| InFlight {
+                expected,
+                begin,
+                end,
+                since,
+                db,
+                highest_db,
+                client,
+            }));
+        }
+        if !requests.is_empty() {
+            self.select_before(0);
+            self.insert(0, bytes, requests);
+            self.db = None;
+        }
     }
 
     /// Starts a connection while table `epoch` is in use. Returns the epoch to announce first: that of the oldest
@@ -195,7 +270,9 @@ impl<T: Receiver> Queue<T> {
     /// Takes the oldest request if it was sent at least partly: it gets the next reply.
     pub(crate) fn pop_sent(&mut self) -> Option<InFlight<T>> {
         let sent = self.sent();
-        self.in_flight.pop_front_if(|oldest| oldest.begin < sent)
+        let oldest = self.in_flight.pop_front_if(|oldest| oldest.begin < sent)?;
+        self.retained.iter_mut().for_each(|it| it.answered += 1);
+        Some(oldest)
     }
 
     /// Returns whether to hold back queued requests until there are more, because the node is busy and the runtime has
@@ -274,28 +351,59 @@ impl<T: Receiver> Queue<T> {
 
     /// Inserts a SELECT before the first unsent request, which is at this position among those in flight.
     fn select_before(&mut self, at: usize) {
-        let sent = self.sent();
-        let Some(&InFlight { begin, since, db, .. }) = self.in_flight.get(at) else { return };
-        // The rest of a request that was sent in part comes first.
-        let (mut unsent, rest) = (std::mem::take(&mut self.out), (begin - sent) as usize);
-        self.out = unsent.split_to(rest);
-        select(db).args().encode_into(self.out.buffer());
-        let shift = (self.out.len() - rest) as u64;
-        self.out.append(&mut unsent);
-        self.queued += shift;
-        for request in self.in_flight.iter_mut().skip(at) {
-            request.begin += shift;
-            request.end += shift;
+        if let Some(&InFlight { db, .. }) = self.in_flight.get(at) {
+            self.insert_own(at, Expected::Select, |out| select(db).args().encode_into(out));
         }
-        let (expected, end) = (Expected::Select, begin + shift);
-        self.in_flight.insert(at, InFlight { expected, begin, end, since, db, highest_db: db });
+    }
+
+    /// Inserts a request of the link itself before the unsent request at a position, or at the end.
+    fn insert_own(&mut self, at: usize, expected: Expected<T>, encode: impl FnOnce(&mut BytesMut)) {
+        // The requests that follow rely on the selected database.
+        let db = self.in_flight.get(at).map_or(self.db.unwrap_or_default(), |next| next.db);
+        let highest_db = if matches!(expected, Expected::Select) { db } else { 0 };
+        let mut bytes = BytesMut::new();
+        encode(&mut bytes);
+        let (end, since) = (bytes.len() as u64, Timestamp::now());
+        self.insert(
+            at,
+            bytes.into(),
+            [InFlight { expected, begin: 0, end, since, db, highest_db, client: 0 }],
+        );
+    }
+
+    /// Inserts requests there. Their positions count from the beginning of their `bytes`.
+    fn insert(
+        &mut self,
+        at: usize,
+        mut bytes: Output,
+        requests: impl IntoIterator<Item = InFlight<T>>,
+    ) {
+        let begin = self.in_flight.get(at).map_or(self.queued, |next| next.begin);
+        let (shift, mut later) = (bytes.len() as u64, Output::default());
+        if begin < self.queued {
+            // The rest of a request that was sent in part comes first.
+            let earlier = self.out.split_to((begin - self.sent()) as usize);
+            later = std::mem::replace(&mut self.out, earlier);
+            self.retained.iter_mut().for_each(|it| it.drop_from(begin));
+        }
+        self.out.append(&mut bytes);
+        self.out.append(&mut later);
+        self.queued += shift;
+        let moved = |by: u64| {
+            move |it: InFlight<T>| InFlight { begin: it.begin + by, end: it.end + by, ..it }
+        };
+        let later = self.in_flight.split_off(at);
+        self.in_flight.extend(
+            requests.into_iter().map(moved(begin)).chain(later.into_iter().map(moved(shift))),
+        );
+        self.wake();
     }
 
     /// Removes the requests that fail because the connection is lost: those that were sent at least partly, and with
     /// `all`, also the unsent ones. The rest is as if it had just been queued for a new connection.
     pub(crate) fn fail(&mut self, all: bool) -> (VecDeque<InFlight<T>>, VecDeque<InFlight<T>>) {
         let sent = self.sent();
-        self.client = 0;
+        (self.client, self.retained) = (0, None);
         let unsent = self.in_flight.partition_point(|request| request.begin < sent);
         let unsent = self.in_flight.split_off(unsent);
         let failed = std::mem::replace(&mut self.in_flight, unsent);

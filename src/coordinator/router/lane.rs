@@ -12,6 +12,7 @@
 
 use super::Router;
 use crate::cluster::Epoch;
+use crate::cluster::failover::records::{Remedy, Unanswered, remedies};
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::dial::no_room;
 use crate::coordinator::backend::handshake::{Opening, connect};
@@ -25,6 +26,7 @@ use crate::server::descriptors::{Purpose, shortage};
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Server, sleep};
 use crate::state::reports::put_client_tag;
+use crate::state::transactions::ledger::verb::Verb;
 use crate::state::{HANDED_BACK, LANE, Publications};
 use crate::stats::Timestamp;
 use anyhow::{Result, anyhow, bail};
@@ -70,7 +72,14 @@ impl Lane {
         let asked = kept.take(proto).unwrap_or_else(|| {
             let (asked, requests) = channel();
             let (control, kept) = (routes.control(node), Rc::downgrade(kept));
-            let line = Line { router: router.clone(), control, kept, proto, requests };
+            let line = Line {
+                router: router.clone(),
+                control,
+                member: routes.table().node(node).number,
+                kept,
+                proto,
+                requests,
+            };
             tokio::task::spawn_local(line.run());
             asked
         });
@@ -89,7 +98,7 @@ impl Lane {
         self.ask_for(0, proto, db, requests, count)
     }
 
-    /// Does the same for the client with this id, whom the slow log then names.
+    /// Does the same for the transaction of the client with this id.
     pub(crate) fn ask_for(
         &self,
         client: u64,
@@ -111,7 +120,7 @@ impl Lane {
         let (answer, receiver) = oneshot::channel();
         let count = count + 1 + usize::from(turns);
         // If this fails, the connection is closed, and the receiver gets an error.
-        self.asked.try_send(Batch { requests: out, count, answer }).ok();
+        self.asked.try_send(Batch { requests: out, count, is_exec: client != 0, answer }).ok();
         receiver
     }
 }
@@ -138,6 +147,8 @@ pub(crate) fn gather(sink: Sink, asked: Vec<oneshot::Receiver<NodeReply>>) {
 struct Line {
     router: Rc<Router>,
     control: Arc<Control>,
+    /// The number of its node in the table.
+    member: u16,
     /// Where to keep it when its client is done. Gone once the node has left the table.
     kept: Weak<LanePool>,
     proto: Proto,
@@ -151,6 +162,23 @@ impl Line {
         let has_client = self.converse().await;
         while has_client && let Some(Batch { answer, .. }) = self.requests.recv().await {
             drop(answer.send(Ok(CHANGED)));
+        }
+    }
+
+    /// Returns the reply to the EXEC that a broken connection has left unanswered. If that has not run, it must not run
+    /// any more, since no node watches its keys.
+    async fn recover_exec(&self, connection: &Connection<'_>) -> Option<Bytes> {
+        let report = self
+            .router
+            .shared()
+            .inquire(self.member, connection.id?, Verb::Report, Timestamp::now())
+            .await;
+        let exec =
+            Unanswered { number: Some(connection.sent), may_write: true, ..Unanswered::default() };
+        match remedies(&[exec], report.as_deref())[0] {
+            Remedy::Answer(reply) => Some(Bytes::copy_from_slice(reply)),
+            Remedy::SendAgain => Some(CHANGED),
+            Remedy::Fail => None,
         }
     }
 
@@ -184,7 +212,7 @@ impl Line {
             }
         };
         let (socket, server) = (Socket::new(stream), &*control.server);
-        let mut connection = Connection { socket, server, publications: None };
+        let mut connection = Connection { socket, server, publications: None, id: None, sent: 0 };
         let (mut has_client, mut next) = (true, None);
         loop {
             let current = router.routes().table().epoch();
@@ -211,7 +239,7 @@ impl Line {
                 () = sleep(KEPT_FOR), if !has_client => return false,
                 () = shortage(), if !has_client => return false,
             };
-            let Some(Batch { requests, count, mut answer }) = asked else {
+            let Some(Batch { requests, count, is_exec, mut answer }) = asked else {
                 let is_clean = has_client
                     && tokio::select! {
                         is_clean = connection.clean(proto) => is_clean,
@@ -225,7 +253,7 @@ impl Line {
             has_client = true;
             if router.routes().table().epoch() != epoch {
                 // It was routed by a table that the node does not know yet.
-                next = Some(Batch { requests, count, answer });
+                next = Some(Batch { requests, count, is_exec, answer });
                 continue;
             }
             if answer.is_closed() {
@@ -237,11 +265,16 @@ impl Line {
                 limit => limit.max(REPLY_MAX_MIN),
             };
             let exchanged = tokio::select! {
-                exchanged = connection.exchange(&requests, count, reply_max) => exchanged,
-                reason = control.given_up(backend.term) => Err(anyhow!("{reason}")),
-                // The client has disconnected, so the connection can be closed.
-                () = answer.closed() => return true,
-            };
+                            exchanged = async {
+                if !is_exec {
+                    connection.register().await?;
+                }
+                connection.exchange(&requests, count, reply_max).await
+            } => exchanged,
+                            reason = control.given_up(backend.term) => Err(anyhow!("{reason}")),
+                            // The client has disconnected, so the connection can be closed.
+                            () = answer.closed() => return true,
+                        };
             match exchanged {
                 // The client may have disconnected.
                 Ok(reply) => drop(answer.send(Ok(reply))),
@@ -259,7 +292,9 @@ impl Line {
                         () = again => {}
                     }
                     let text = format!("the node {} {error}", control.addr);
-                    answer.send(Err(Failure::MayHaveRun(text))).ok();
+                    let is_lost = is_exec && connection.socket.buffered() as u64 <= reply_max;
+                    let reply = if is_lost { self.recover_exec(&connection).await } else { None };
+                    answer.send(reply.ok_or(Failure::MayHaveRun(text))).ok();
                     return true;
                 }
             }
@@ -273,9 +308,24 @@ struct Connection<'a> {
     server: &'a Server,
     /// Messages of scripts that the next result waits for.
     publications: Option<Publications>,
+    /// Set if it is registered for completion records.
+    id: Option<u64>,
+    /// The number of its last request.
+    sent: u64,
 }
 
 impl Connection<'_> {
+    /// Registers it for completion records, if that is due.
+    async fn register(&mut self) -> Result<()> {
+        if self.id.is_none() && self.server.hides_failovers() {
+            let (id, mut request) = (fastrand::i64(1..).unsigned_abs(), BytesMut::new());
+            Verb::Register.encode(&mut request, id, 0);
+            let reply = self.exchange(&request, 1, u64::MAX).await?;
+            (self.id, self.sent) = (reply.starts_with(b"+").then_some(id), 0);
+        }
+        Ok(())
+    }
+
     /// Prepares it for the next client. Returns whether the node has done so.
     ///
     /// It forgets the keys that the last client has watched, and uses the protocol version that this client may have
@@ -284,11 +334,15 @@ impl Connection<'_> {
         let mut request = BytesMut::new();
         hello(proto).args().encode_into(&mut request);
         ArgsBuf::build(&[b"UNWATCH"]).args().encode_into(&mut request);
-        self.exchange(&request, 2, u64::MAX).await.is_ok_and(|reply| reply == "+OK\r\n")
+        self.id.inspect(|&id| Verb::Confirm { number: self.sent }.encode(&mut request, id, 0));
+        self.exchange(&request, 2 + usize::from(self.id.is_some()), u64::MAX)
+            .await
+            .is_ok_and(|reply| reply == "+OK\r\n")
     }
 
     /// Sends requests. Returns the first error among `count` replies, or else the last reply.
     async fn exchange(&mut self, requests: &[u8], count: usize, reply_max: u64) -> Result<Bytes> {
+        self.sent += count as u64;
         self.socket.send(requests).await?;
         let (mut error, mut last) = (None, Bytes::new());
         for _ in 0..count {

@@ -155,11 +155,12 @@ impl Routes {
             let mut links = kept.unwrap_or_else(new);
             links.is_in_takeover = self.table.is_in_takeover(index);
             for link in links.all() {
+                link.has_pairs.set(self.table.has_pairs());
                 link.adopt(self.table.epoch(), self.table.node(index).is_down);
                 link.follow_pair(self.table.is_protected(index), links.is_in_takeover);
             }
             for (link, former) in links.all().zip(former.into_iter().flat_map(Links::all)) {
-                link.inherit(former);
+                link.inherit(former, self.table.has_failed_over(index));
             }
             // This link also shows whether the node is up; the others connect on demand.
             match tracker {

@@ -22,7 +22,7 @@ use crate::slot::Rules;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb};
 use crate::state::transactions::ledger::{ABORTED, CONFLICT, Slots};
 use crate::state::{Allowance, colocation};
-use crate::stats::CommonPrefix;
+use crate::stats::{CommonPrefix, Timestamp};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -95,6 +95,8 @@ pub(crate) enum When {
 /// A node of an attempt.
 struct Participant {
     line: Rc<Line>,
+    /// Its number in the table, which its standby gets in a takeover.
+    member: u16,
     slots: Slots,
     /// The number of replies that its commit will have.
     queued: usize,
@@ -364,11 +366,14 @@ impl Txn {
         let known = self.participants.iter().position(|one| one.line.party.node == node);
         if known.is_none() {
             let link = self.router.routes().participant_link(node)?;
+            let table = self.router.routes().shared_table();
+            let mut nodes = (0..table.nodes().len()).map(|at| table.node(at));
+            let member = nodes.find(|it| it.id == Some(node)).ok_or(Halt::Again)?.number;
             let line = link.line(epoch).await?;
             if line.party.node != node {
                 return Err(Halt::Again);
             }
-            self.participants.push(Participant { line, slots: Slots::NONE, queued: 0 });
+            self.participants.push(Participant { line, member, slots: Slots::NONE, queued: 0 });
         }
         let index = known.unwrap_or(self.participants.len() - 1);
         let one = &mut self.participants[index];
@@ -511,15 +516,45 @@ impl Txn {
                 (self.participants.len(), server.config.text_of(Setting::StatsSeparator));
             server.transactions.note_commit(&self.prefix, nodes, &separator, now_ms());
         }
-        let is_open = replies.is_err() && self.writes;
-        self.end(if is_open { Verb::Seal } else { Verb::End });
-        if is_open { Err(Halt::InDoubt) } else { Ok(replies?) }
+        if replies.is_err() && self.writes {
+            self.tell_all(Verb::Seal, false);
+            let outcome = Box::pin(self.learn_outcome()).await;
+            self.end(Verb::Forget);
+            return outcome;
+        }
+        self.end(Verb::End);
+        Ok(replies?)
+    }
+
+    /// Waits until the parties, or their standbys, have decided a commit that not all have confirmed.
+    async fn learn_outcome(&self) -> Result<Vec<Bytes>, Halt> {
+        if !self.router.server().hides_failovers() {
+            return Err(Halt::InDoubt);
+        }
+        let (since, mut replies) = (Timestamp::now(), Vec::new());
+        for (place, one) in self.participants.iter().enumerate() {
+            let reply = match self.inbox.arrived(place) {
+                None => self.router.inquire(one.member, self.inbox.id, Verb::Outcome, since).await,
+                arrived => arrived,
+            };
+            replies.push(reply.or_else(|| self.inbox.arrived(place)).ok_or(Halt::InDoubt)?);
+        }
+        // A standby has not tracked the reads.
+        self.own.iter().for_each(|own| own.forget_all());
+        match replies.iter().filter(|reply| reply.is_empty()).count() {
+            0 => Ok(replies),
+            aborted if aborted == replies.len() => Err(Halt::Again),
+            _ => Err(Halt::InDoubt),
+        }
     }
 }
 
 impl Drop for Txn {
     fn drop(&mut self) {
-        self.end(if self.is_committing { Verb::Seal } else { Verb::End });
+        if self.is_committing {
+            self.tell_all(Verb::Seal, false);
+        }
+        self.end(if self.is_committing { Verb::Forget } else { Verb::End });
     }
 }
 

@@ -148,6 +148,15 @@ impl Driver {
             self.server.replication.estate.disown();
             inheritance::abdicate(&self.server);
         }
+        let has_lost_keys = match before {
+            _ if is_owner => false,
+            Duty::Send { stream, .. } => !self.has_switched_over(self.cluster.id, stream),
+            // An owner that leaves in order has handed its slots over, and may still be sending replies.
+            _ => matches!(before, Duty::Serve) && !self.published.slots().is_empty(),
+        };
+        if has_lost_keys {
+            self.server.completions.abdicate();
+        }
         let is_current = |of: u64| matches!(duty, Duty::Send { stream, .. } if stream == of);
         if let Some(sending) = self.pairing.sending.take_if(|it| !is_current(it.stream)) {
             // The step begins again, without this stream.
@@ -388,7 +397,10 @@ impl Driver {
                 "no exact copy of its keys is left: this node goes on with the newest, which may lack the last writes"
             );
             self.server.saves.note_recovery(age_s);
+        } else if is_standby {
+            self.server.completions.take_over();
         }
+        self.server.completions.forget_notes();
         // Transactions may be applied from now on.
         estate.void(false);
         self.own_store();

@@ -1,6 +1,7 @@
 //! Executes the commands of a committed branch on the store. Drafted ones find the same values at the same time, so they
 //! have the same effects.
 
+use crate::cluster::failover::records::REPLY_BYTES_MAX;
 use crate::command::{self, Actor, Context, Found, all, flag};
 use crate::node::{blocking, transaction};
 use crate::resp::{Args, Error, Output, Reply};
@@ -9,6 +10,7 @@ use crate::state::Tracking;
 use crate::state::transactions::ledger::{Due, Step, Work};
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{Classes, FillLease, FillStats, Keyspace, Store};
+use bytes::Bytes;
 
 const TOO_LARGE: Error = Error::new(
     "ERR the replies of this transaction are larger than maxmemory-clients or 1 GB; its writes were executed",
@@ -163,6 +165,7 @@ pub(super) fn apply(
     }
     reads.for_each(|(_, key)| cx.keyspace.add_reader(key, reader));
     announced.inspect(|cluster| cluster.forget(client.id));
+    keep_outcome(server, id, reply.out);
     server.ledger.applied(id);
     if !cx.ready.is_empty() && !server.member().is_some_and(|cluster| cluster.has_lease()) {
         // The slots may have another owner. A retry checks that.
@@ -172,6 +175,16 @@ pub(super) fn apply(
     blocking::serve(&mut cx);
     server.timed(Event::EvictionCycle, || cx.keyspace.resume_eviction());
     blocking::finish(&mut cx);
+}
+
+/// Keeps the reply to a commit, in case its coordinator does not get it.
+fn keep_outcome(server: &Server, id: u64, reply: &Output) {
+    let outcomes = &server.waiters.delegated;
+    if reply.len() > REPLY_BYTES_MAX {
+        outcomes.forget(&server.replication, id);
+    } else if outcomes.noted(id).is_some() {
+        outcomes.note(&server.replication, id, Bytes::copy_from_slice(&reply.end(reply.len())));
+    }
 }
 
 fn apply_step(

@@ -118,7 +118,11 @@ impl<S: Service> Connection<S> {
     ) -> usize {
         let Some((first, rest)) = batch[progress.latest..].split_first() else { return 0 };
         let session = &self.session;
-        if session.reply_mode != ReplyMode::On || session.listens || session.caching.is_some() {
+        if session.reply_mode != ReplyMode::On
+            || session.listens
+            || session.caching.is_some()
+            || session.client.recorder.get().is_some()
+        {
             return 0;
         }
         let args =

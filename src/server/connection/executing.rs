@@ -247,6 +247,9 @@ impl<S: Service> Connection<S> {
                     self.take_pushed();
                 }
             }
+            if !Self::FORWARDS {
+                self.session.client.count_answered(1);
+            }
             progress.last = found.map(|found| found.id).or(progress.last);
             progress.consumed = end;
             if outcome == Outcome::UnderWay {

@@ -1,6 +1,8 @@
 //! The blocked requests that coordinators have delegated to this node (`node/blocking/delegated.rs`). The outcome of each
 //! is kept until its coordinator confirms it, so that a broken connection loses no element. Nor does a takeover: a
 //! standby has the outcomes of those that write.
+//!
+//! The reply to the commit of a transaction across nodes is kept in the same way, from the moment that it is prepared.
 
 use crate::state::durability::replication::{Kind, Replication};
 use crate::state::fields::{join, number, split};
@@ -55,6 +57,11 @@ impl Delegated {
             note(replication, id, Some(&outcome[..]));
             entry.noted = Some(outcome);
         }
+    }
+
+    /// Returns the outcome that was last set for the standby.
+    pub(crate) fn noted(&self, id: u64) -> Option<Bytes> {
+        self.entries.lock().get(&id)?.noted.clone()
     }
 
     /// Tells a new standby of all requests.

@@ -4,6 +4,7 @@ mod connection_state;
 mod line;
 mod mailbox;
 mod names;
+pub(crate) mod recorder;
 pub(crate) mod ticket;
 mod unsent;
 
@@ -17,9 +18,10 @@ use crate::store::Watch;
 use connection_state::ConnectionState;
 use mailbox::Mailbox;
 use names::Text;
+use recorder::Recorder;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU16, AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::Waker;
 use ticket::Ticket;
 
@@ -46,6 +48,8 @@ pub struct Client {
     pub(crate) repeated_wait: AtomicU64,
     /// On a link from the coordinator of this process: the id there of the client whose requests arrive; otherwise 0.
     pub(crate) acts_for: AtomicU64,
+    /// Set on a link whose coordinator has asked for completion records.
+    pub(crate) recorder: OnceLock<Arc<Recorder>>,
     waker: Mutex<Option<Waker>>,
     killed: AtomicBool,
     left: AtomicBool,
@@ -112,6 +116,7 @@ impl Client {
             waited_ms: AtomicU64::new(now),
             repeated_wait: AtomicU64::new(u64::MAX),
             acts_for: AtomicU64::new(0),
+            recorder: OnceLock::new(),
             waker: Mutex::default(),
             killed: AtomicBool::new(false),
             left: AtomicBool::new(false),
@@ -235,6 +240,12 @@ impl Client {
         if !self.has_left() {
             self.kill();
         }
+    }
+
+    /// Counts answered requests, if this is a link with completion records.
+    #[inline]
+    pub(crate) fn count_answered(&self, requests: u64) {
+        self.recorder.get().inspect(|recorder| recorder.count(requests));
     }
 
     /// Closes the connection unless its client waits for a reply.

@@ -15,7 +15,7 @@ pub(crate) use standby::{Undecided, undecided};
 pub(crate) use work::{Layer, Step, Work};
 
 use crate::cluster::commit::{Commit, Inquiry, Stage};
-use crate::cluster::{Epoch, Fence, NodeId, now_ms};
+use crate::cluster::{Epoch, Fence, NodeId, TAKEOVER_MAX_MS, now_ms};
 use crate::config::{Config, Setting};
 use crate::resp::Error;
 use crate::state::clients::client::Client;
@@ -83,6 +83,11 @@ impl Branch {
             most > 0 && since.is_some_and(|since| now_ms.saturating_sub(since) >= most)
         };
         let too_long = || exceeds(self.locked_ms, Setting::BusyReplyThreshold).then_some(TOO_LONG);
+        // The outcome may have to wait for the standby of another party.
+        let is_recent = self.sealed_ms.is_some_and(|since| now_ms < since + TAKEOVER_MAX_MS);
+        if is_recent && self.work.as_ref().is_none_or(|work| work.keeps_outcome) {
+            return None;
+        }
         exceeds(self.sealed_ms, Setting::BackendTimeoutMs).then_some(IN_DOUBT).or_else(too_long)
     }
 
@@ -433,6 +438,11 @@ impl Ledger {
         state.branches.get_mut(&id).ok_or(ABORTED)?.commit.get_or_insert(commit);
         state.note(id, News::Prepared);
         Ok(())
+    }
+
+    /// Returns whether a branch is neither applied nor aborted yet.
+    pub(crate) fn is_undecided(&self, id: u64) -> bool {
+        self.state.lock().branches.get(&id).is_some_and(|branch| !branch.is_applied)
     }
 
     /// Returns whether other parties count on a branch.

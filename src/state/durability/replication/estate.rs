@@ -59,6 +59,9 @@ struct State {
 
 impl State {
     fn take(&mut self, kind: u8, note: &[u8]) -> Option<()> {
+        if kind == Kind::Completions as u8 {
+            return None;
+        }
         let frames = Arc::make_mut(&mut self.view.frames);
         let subject = match kind {
             _ if kind == Kind::Held as u8 || kind == Kind::Tickets as u8 => (kind, 0, 0),

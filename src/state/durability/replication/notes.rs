@@ -19,6 +19,8 @@ pub(crate) enum Kind {
     Sync = 6,
     /// In files: the rules of `colocate`.
     Rules = 7,
+    /// Completion records. They need feature level 3.
+    Completions = 8,
 }
 
 /// State of one [`Kind`] in a server `S`. No shard is locked during these calls.

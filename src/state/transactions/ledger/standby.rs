@@ -11,6 +11,7 @@ use crate::state::clients::client::Client;
 use crate::state::fields::{join, number, split};
 use crate::state::transactions::note::{Note, Part};
 use crate::store::DATABASES_MAX;
+use bytes::BytesMut;
 use std::time::Duration;
 
 /// The most runs that a node answers for. A table remembers fewer takeovers.
@@ -30,40 +31,50 @@ pub(super) enum News {
     Ended,
 }
 
-fn encode_step(step: &Step) -> Option<Vec<u8>> {
-    let (mode, (_, args)) = ([step.db, step.is_quiet.into()], step.request.as_ref()?);
-    let mut fields = vec![&mode[..], step.events.as_bytes()];
-    for word in args.args().from(0) {
-        fields.push(word);
+/// The fields of a step are its mode, its events and its request. With `has_reply`, which needs feature level 3, the mode
+/// has four bytes instead of two, and the drafted reply follows them.
+fn encode_step(step: &Step, has_reply: bool) -> Option<Vec<u8>> {
+    let mut mode = vec![step.db, step.is_quiet.into()];
+    if has_reply {
+        mode.extend([step.proto.version() as u8, step.is_queued.into()]);
+        if let Some(reply) = step.reply.as_ref().filter(|_| step.is_queued) {
+            mode.extend_from_slice(&reply.end(reply.len()));
+        }
     }
-    Some(join(fields))
+    let words = step.request.iter().flat_map(|(_, args)| args.args().from(0));
+    let fields = [&mode[..], step.events.as_bytes()].into_iter().chain(words);
+    (has_reply || step.request.is_some()).then(|| join(fields))
 }
 
 fn database(db: u8) -> Option<u8> {
     (usize::from(db) < DATABASES_MAX).then_some(db)
 }
 
-fn decode_step(bytes: &[u8], lookup: Lookup) -> Option<Step> {
+/// Adds a step to the work of a branch.
+fn decode_step(bytes: &[u8], lookup: Lookup, work: &mut Work) -> Option<()> {
     let fields = split(bytes)?;
-    let [&[db, is_quiet], events, _, ..] = fields[..] else { return None };
-    let args = ArgsBuf::build(&fields[2..]);
-    Some(Step {
-        request: Some((lookup(args.args())?, args)),
+    let [&[db, is_quiet, ref more @ ..], events, ref words @ ..] = fields[..] else { return None };
+    let (&[proto, is_queued], reply) = more.split_first_chunk().unwrap_or((&[2, 0], &[]));
+    let args = ArgsBuf::build(words);
+    work.keeps_outcome |= !more.is_empty();
+    work.steps.push(Step {
+        request: if words.is_empty() { None } else { Some((lookup(args.args())?, args)) },
         db: database(db)?,
-        proto: Proto::Resp2,
+        proto: if proto == 3 { Proto::Resp3 } else { Proto::Resp2 },
         is_quiet: is_quiet != 0,
         events: String::from_utf8_lossy(events).into_owned(),
         writer: 0,
         writes_before: 0,
-        is_queued: false,
-        reply: None,
-    })
+        is_queued: is_queued != 0,
+        reply: (!reply.is_empty()).then(|| BytesMut::from(reply).into()),
+    });
+    Some(())
 }
 
 fn encode_part(id: u64, commit: &[u8], branch: &Branch) -> Vec<u8> {
     let none = Work::default();
     let work = branch.work.as_deref().unwrap_or(&none);
-    let steps = join(work.steps.iter().filter_map(encode_step));
+    let steps = join(work.steps.iter().filter_map(|step| encode_step(step, work.keeps_outcome)));
     let keys = work.originals.keys().chain(&work.missing);
     let keys = join(keys.map(|(db, name)| [&[*db][..], &name[..]].concat()));
     let slots = &branch.slots.encode();
@@ -75,15 +86,12 @@ fn encode_part(id: u64, commit: &[u8], branch: &Branch) -> Vec<u8> {
 fn decode_part(part: Part<'_>, shift_ms: i64, lookup: Lookup) -> Option<Branch> {
     let Part { commit, epoch, slots, time, steps, keys, .. } = part;
     let key = |key: &[u8]| Some((database(*key.first()?)?, key[1..].to_vec()));
-    let work = Work {
-        steps: split(steps)?
-            .into_iter()
-            .map(|step| decode_step(step, lookup))
-            .collect::<Option<_>>()?,
+    let mut work = Work {
         missing: split(keys)?.into_iter().map(key).collect::<Option<_>>()?,
         now: (time != 0).then(|| shifted(time, shift_ms)),
         ..Work::default()
     };
+    split(steps)?.into_iter().try_for_each(|step| decode_step(step, lookup, &mut work))?;
     Some(Branch {
         client: Client::inner(0),
         epoch,

@@ -1,5 +1,5 @@
-//! `LARDER TXN id verb ...`: what a coordinator tells a node about a transaction, or about a blocked request that it
-//! delegates. Both ends use this definition.
+//! `LARDER TXN id verb ...`: what a coordinator tells a node about a transaction, a blocked request that it delegates,
+//! or the completion records of a link. Both ends use this definition.
 
 use crate::cluster::Epoch;
 use crate::collections::Kind;
@@ -56,6 +56,15 @@ pub(crate) enum Verb<'a> {
     Cancel,
     /// Confirms that outcome.
     Forget,
+    /// Seals a transaction, and asks for the reply to its commit. That is empty after an abort, and 0 if it is unknown.
+    /// This and the following verbs need feature level 3.
+    Outcome,
+    /// Gives this connection the id, and asks for completion records. The next request has the number 1.
+    Register,
+    /// Confirms the replies up to a number.
+    Confirm { number: u64 },
+    /// Closes the connection with the id. The reply has its records, or is 0 if the id is unknown.
+    Report,
 }
 
 pub(crate) fn number(word: &[u8]) -> Result<u64, Error> {
@@ -126,6 +135,10 @@ impl<'a> Verb<'a> {
             Verb::Block(mode) => put(&[b"BLOCK", &mode.encode()]),
             Verb::Cancel => put(&[b"CANCEL"]),
             Verb::Forget => put(&[b"FORGET"]),
+            Verb::Outcome => put(&[b"OUTCOME"]),
+            Verb::Register => put(&[b"REGISTER"]),
+            Verb::Confirm { number } => put(&[b"CONFIRM", one.format(number).as_bytes()]),
+            Verb::Report => put(&[b"REPORT"]),
         }
     }
 
@@ -164,6 +177,10 @@ impl<'a> Verb<'a> {
             }
             (b"CANCEL", 1) => Verb::Cancel,
             (b"FORGET", 1) => Verb::Forget,
+            (b"OUTCOME", 1) => Verb::Outcome,
+            (b"REGISTER", 1) => Verb::Register,
+            (b"CONFIRM", 2) => Verb::Confirm { number: number(args.at(1))? },
+            (b"REPORT", 1) => Verb::Report,
             _ => return Err(Error::SYNTAX),
         };
         Ok((verb, args.len()))
@@ -199,6 +216,10 @@ mod tests {
             (Verb::Block(mode), "BLOCK \x05\x03\x01 BLPOP k 0"),
             (Verb::Cancel, "CANCEL"),
             (Verb::Forget, "FORGET"),
+            (Verb::Outcome, "OUTCOME"),
+            (Verb::Register, "REGISTER"),
+            (Verb::Confirm { number: 3 }, "CONFIRM 3"),
+            (Verb::Report, "REPORT"),
         ] {
             let line = format!("LARDER TXN 12 {line}");
             let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();

@@ -45,6 +45,8 @@ pub(crate) struct Layer {
 #[derive(Default)]
 pub(crate) struct Work {
     pub(crate) steps: Vec<Step>,
+    /// Its coordinator may ask a standby for the reply to the commit.
+    pub(crate) keeps_outcome: bool,
     /// The number of steps that the layers reflect.
     pub(crate) drafted: usize,
     pub(crate) layers: BTreeMap<u8, Layer>,
