@@ -38,6 +38,11 @@ groups:
         for: 10m
         annotations:
           summary: "{{ $labels.instance }} has a dump.rdb of Redis, which backup jobs may still copy: see its /healthz"
+      - alert: LarderServerWithdrawn
+        expr: max(larder_warning{kind="withdrawn"}) == 1
+        for: 1m
+        annotations:
+          summary: "a server cannot reach all nodes, and its clients are sent elsewhere: see `larder cluster status`"
       - alert: LarderVoterDown
         expr: max(larder_warning{kind="voter_down"}) == 1
         for: 1m

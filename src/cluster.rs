@@ -43,7 +43,7 @@
 //! The authority is one coordinator with a file, or the leader of a Raft group of three (`membership/raft.rs`). Both
 //! run an [`Authority`] with a [`TableAuthority`]. A leader confirms its leadership before each grant. A new leader
 //! continues from the committed table and the heartbeats that it received as a follower (`authority/succession.rs`).
-//! `cluster/voters.rs` chooses the voters.
+//! `cluster/voters.rs` and `cluster/spreading.rs` choose the voters.
 //!
 //! With the first table, an authority founds a cluster and gives it a random id ([`ClusterId`]). A member without a
 //! table belongs to no cluster. It joins that of the first authority that grants it something and has a table. From
@@ -175,6 +175,7 @@ mod rules;
 #[cfg(test)]
 mod simulation;
 mod slots;
+pub(crate) mod spreading;
 pub(crate) mod status;
 pub(crate) mod stop;
 mod table;
@@ -232,4 +233,4 @@ pub use voters::{
     Candidate, Change as VotersChange, GroupStatus, Mark, ORDER_MS, PendingOrders, RaftMember,
     VOTERS, VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus, next_change,
 };
-pub(crate) use voters::{keep_votes, outage};
+pub(crate) use voters::{keep_votes, next_change_with, outage};

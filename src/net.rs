@@ -9,6 +9,7 @@
 
 mod borrowed;
 pub(crate) mod in_process;
+pub(crate) mod interfaces;
 pub(crate) mod names;
 mod std_stream;
 pub(crate) mod tls;

@@ -1,13 +1,16 @@
 //! `larder server`. Each machine is an address of the loopback network, and all have the same ports.
 
 mod access;
+mod addresses;
 mod advice;
 mod alone;
 mod disks;
 mod failing_disks;
+mod failovers;
 mod files;
 mod lifecycle;
 mod machines;
+mod outages;
 mod prometheus;
 mod recipe;
 mod reports;
@@ -17,7 +20,9 @@ mod sizes;
 mod soak;
 mod stops;
 mod undo;
+mod zones;
 
+use crate::cluster::partition::{Side, enter, ip, three_machines};
 use crate::tools::{Output, run_within};
 use crate::util::{Conn, Server, Value, free_port, larder_of, ok, wait_for};
 use serde_json::Value as Json;
@@ -37,6 +42,7 @@ struct Site {
     network: String,
     /// The build that commands run.
     program: String,
+    sides: Vec<Side>,
 }
 
 /// A server that may not serve yet.
@@ -56,9 +62,40 @@ impl Site {
             directory: tempfile::tempdir().unwrap(),
             network: format!("127.{high}.{low}"),
             program: env!("CARGO_BIN_EXE_larder").to_owned(),
+            sides: Vec::new(),
         };
         site.run("cluster keygen key").ok();
         site
+    }
+
+    /// Returns a site whose three machines are network namespaces. This thread moves to the first.
+    fn with_network() -> Site {
+        let site =
+            Site { network: "10.77.0".to_owned(), sides: three_machines().into(), ..Site::new() };
+        site.visit(1);
+        site
+    }
+
+    /// Moves this thread to a machine, if those are namespaces. Sockets and processes stay where they were made.
+    fn visit(&self, number: usize) {
+        self.sides.get(number - 1).inspect(|side| enter(&side.door()));
+    }
+
+    /// Begins or ends to drop the packets from one machine to another.
+    fn set_dropped(&self, from: usize, to: usize, is_dropped: bool) {
+        let verb = if is_dropped { "add" } else { "del" };
+        ip(&self.sides[from - 1], &format!("rule {verb} to {} table 9", self.host(to)));
+    }
+
+    fn status(&self, number: usize) -> Json {
+        serde_json::from_str(&self.run(&format!("cluster status {} --json", self.addr(number))).out)
+            .unwrap()
+    }
+
+    /// Returns the number of the machine that leads.
+    fn leader(&self) -> usize {
+        let authority = self.status(1)["service"]["authority"].clone();
+        (1..100).find(|&number| authority == self.addr(number)).unwrap()
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -106,6 +143,7 @@ impl Site {
                 common = format!("{common} {flag}{default}");
             }
         }
+        self.visit(number);
         self.launch(&format!("server {own} {common} {flags}"), self.addr(number))
     }
 

@@ -53,9 +53,9 @@ def write(key: int) -> bytes:
     return b"*3\r\n$3\r\nSET\r\n$9\r\n%09d\r\n$%d\r\n%b\r\n" % (key, VALUE_BYTES, random.randbytes(VALUE_BYTES))
 
 
-def for_each(keys: range, command: Callable[[int], bytes]) -> None:
+def for_each(keys: range, command: Callable[[int], bytes], address: str = ADDRESSES[0]) -> None:
     """Sends a command for each key."""
-    with connect(ADDRESSES[0], REPLY_SECONDS) as sock, sock.makefile("rb") as lines:
+    with connect(address, REPLY_SECONDS) as sock, sock.makefile("rb") as lines:
         for first in range(0, len(keys), BATCH):
             batch = keys[first : first + BATCH]
             sock.sendall(b"".join(map(command, batch)))

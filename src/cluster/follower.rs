@@ -34,6 +34,15 @@ pub(super) enum Retry {
     Fail,
 }
 
+impl ClusterTable {
+    /// Returns the epoch that a node must have confirmed before [`Follower::route`] sends it requests for all its slots.
+    pub(crate) fn awaited_epoch(&self, id: NodeId) -> Epoch {
+        let Some(number) = self.number(id) else { return 0 };
+        let admitted = self.tenure_at(number).map_or(0, |tenure| tenure.since);
+        self.owned_by(number).map(|(_, slot)| self.served(slot).since).fold(admitted, Epoch::max)
+    }
+}
+
 /// The last heartbeat of a node.
 struct LastHeartbeat {
     incarnation: u64,

@@ -16,6 +16,7 @@ use super::status::machines::{Card, Register};
 use super::status::outages::Outages;
 use super::status::protection;
 use super::status::service::{Service, Unreachable};
+use super::status::tolerance;
 use super::status::warnings::{Profile, Warning};
 use super::status::{ClusterView, Description, Machine, MemberState, MemberStatus, Status};
 use super::stop::{self, Phase};
@@ -381,6 +382,9 @@ impl ClusterHandle {
         }
         let down = status.rescue().or_else(|| outage(&status.group.as_ref()?.voters));
         warnings.extend(down.map(|text| Warning::new(Warning::VOTER_DOWN, text)));
+        let register = self.register.lock().clone();
+        let withdrawn = status.members.iter().filter(|it| register.withdrawn.contains(&it.id));
+        warnings.extend(Warning::of_withdrawn(withdrawn.map(|it| &*it.address).collect()));
         let profiles = self.profiles.lock();
         warnings.extend(protection::warnings(&view, &profiles));
         let up = status.members.iter().filter(|member| member.state != MemberState::Down);
@@ -483,7 +487,9 @@ impl Description {
         let spoken = cluster.spoken.borrow().clone();
         let mut status = view.status.as_ref().map(|status| status.aged(age_ms, cluster.id));
         status.iter_mut().for_each(|status| leavers.mark(now_ms, status));
+        let register = cluster.register.lock().clone();
         Description {
+            may_fail: status.as_ref().map(|status| tolerance::of(&view.table, status, &register)),
             id: cluster.id,
             is_coordinator: fence.is_none(),
             service: cluster.service_report(),

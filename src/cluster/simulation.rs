@@ -21,6 +21,7 @@ mod logs;
 mod loss;
 mod node;
 mod safety;
+mod scale;
 mod stops;
 mod stream;
 mod takeovers;

@@ -6,6 +6,7 @@ pub(super) mod outages;
 pub(super) mod protection;
 pub(super) mod roster;
 pub(super) mod service;
+pub(crate) mod tolerance;
 pub(super) mod warnings;
 
 use super::ports;
@@ -291,6 +292,19 @@ pub(crate) struct Description {
     pub(crate) standbys: Option<Standbys>,
     #[serde(default)]
     pub(crate) machines: Vec<Machine>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) may_fail: Option<Tolerance>,
+}
+
+/// How many machines, or zones, may fail right now without an outage or a loss, whichever they are.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Tolerance {
+    pub(crate) machines: u16,
+    /// `None` if no node has a zone.
+    pub(crate) zones: Option<u16>,
+    /// Why one of these is 0.
+    pub(crate) reason: String,
 }
 
 /// What to do about two clusters with the same key. Neither knows which of them matters.
@@ -320,6 +334,8 @@ pub(crate) struct Machine {
     pub(crate) state: String,
     /// Those of its members, separated by commas.
     pub(crate) release: String,
+    /// Empty if it has none.
+    pub(crate) zone: String,
     pub(crate) coordinators: u16,
     pub(crate) owners: u16,
     pub(crate) standbys: u16,

@@ -198,6 +198,17 @@ pub fn next_change(
     candidates: &[Candidate],
     pending: &PendingOrders,
 ) -> Option<Change> {
+    next_change_with(own, raft_members, candidates, pending, || None)
+}
+
+/// Does the same. If neither an operator nor a coordinator needs a change, `better` may name other voters.
+pub(crate) fn next_change_with(
+    own: VoterId,
+    raft_members: &[RaftMember],
+    candidates: &[Candidate],
+    pending: &PendingOrders,
+    better: impl FnOnce() -> Option<BTreeSet<VoterId>>,
+) -> Option<Change> {
     let voters: Vec<&RaftMember> =
         raft_members.iter().filter(|raft_member| raft_member.is_voter).collect();
     let is_up = |id: VoterId| id == own || candidates.iter().any(|one| one.id == id && one.is_up);
@@ -207,6 +218,8 @@ pub fn next_change(
     }
     let next = next_voters(own, &voters, candidates, pending);
     let now: BTreeSet<VoterId> = voters.iter().map(|raft_member| raft_member.id).collect();
+    let is_calm = next == now && pending.added.is_empty() && pending.removed.is_empty();
+    let next = is_calm.then(better).flatten().unwrap_or(next);
     let learners = raft_members.iter().filter(|raft_member| !raft_member.is_voter);
     if next == now {
         let unwanted = learners.map(|raft_member| raft_member.id).next();
@@ -294,7 +307,7 @@ fn next_voters(
         pending.removed.contains(&raft_member.member)
             || excluded.iter().any(|one| one.id == raft_member.id)
     };
-    // A voter that crashed may come back: it is replaced only when an operator names another coordinator.
+    // A voter that crashed may come back: it is replaced at once only if an operator names another coordinator.
     let is_new = |id: &&NodeId| voters.iter().all(|raft_member| raft_member.member != **id);
     let mut vacancies = pending.added.iter().filter(is_new).count();
     let mut gives_way = |raft_member: &RaftMember| {

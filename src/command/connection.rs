@@ -17,6 +17,9 @@ pub(super) fn ping(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
+    if let Some(why) = cx.server.why_out_of_service().filter(|_| !cx.session.is_internal()) {
+        return Err(Error::from(format!("CLUSTERDOWN {why}")));
+    }
     match args.len() {
         1 | 2 if cx.session.is_only_subscriber() => {
             reply.array(2);
@@ -234,7 +237,11 @@ pub(super) fn hello(
     reply.int(proto.version());
     reply.bulk(b"id");
     reply.int(cx.session.client.id as i64);
-    let role = if is_standby(cx.server) { "replica" } else { "master" };
+    let role = if is_standby(cx.server) || cx.server.why_out_of_service().is_some() {
+        "replica"
+    } else {
+        "master"
+    };
     let role = (!cx.server.is_sentinel()).then_some(("role", role));
     for (field, value) in [("mode", cx.server.mode())].into_iter().chain(role) {
         reply.bulk(field.as_bytes());

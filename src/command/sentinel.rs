@@ -119,8 +119,8 @@ impl Discovery {
             _ if serves && server.metadata.is_in_doubt() => {
                 Some("the authority is not heard".to_owned())
             }
-            // While it hands its keys over, it still knows the master. Some clients would ask no other Sentinel.
-            Phase::Draining if serves => None,
+            // While it hands its keys over, or is withdrawn, it still knows the master. Some clients would ask no other Sentinel.
+            Phase::Draining | Phase::Serving if serves && !server.lacks_quorum() => None,
             _ => server.why_unavailable(),
         };
         let (names, is_at_sentinel) =
@@ -147,6 +147,13 @@ impl Discovery {
     /// The same for a request whose argument must be a name of the master.
     fn named(cx: &Context<'_, '_>, args: Args<'_>) -> Result<Self, Error> {
         Some(Self::of(cx)?).filter(|found| found.has_name(args.at(2))).ok_or(NO_SUCH_MASTER)
+    }
+
+    /// Fails if this coordinator does not serve.
+    fn check(&self) -> Result<(), Error> {
+        self.problem
+            .as_ref()
+            .map_or(Ok(()), |problem| Err(Error::from(format!("MASTERDOWN {problem}"))))
     }
 
     fn has_name(&self, name: &[u8]) -> bool {
@@ -250,7 +257,9 @@ pub(super) fn master_address(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let found = Discovery::of(cx)?;
-    if found.has_name(args.at(2)) && found.problem.is_none() {
+    if found.has_name(args.at(2)) {
+        // After a null, Lettuce and Redisson would not ask the next Sentinel.
+        found.check()?;
         let master = found.master(args.at(2));
         reply.array(2);
         reply.bulk(master.host.as_bytes());
@@ -268,9 +277,7 @@ pub(super) fn master(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let found = Discovery::named(cx, args)?;
-    if let Some(problem) = &found.problem {
-        return Err(Error::from(format!("MASTERDOWN {problem}")));
-    }
+    found.check()?;
     found.describe_master(reply, args.at(2));
     Ok(())
 }

@@ -129,7 +129,7 @@ impl Link {
         unsent: Unsent,
     ) -> Rc<Self> {
         let is_late = tracker.as_ref().is_some_and(|tracker| tracker.is_complete.get());
-        let wire = Wire::new(control.server.clone(), stats, tracker, class != Class::Reads);
+        let wire = Wire::new(control.server.clone(), stats, tracker);
         let is_own = control.is_own();
         wire.queue.borrow_mut().has_tags = is_own;
         Rc::new(Link {
@@ -486,6 +486,7 @@ impl Link {
                         Ended::Lost(reason) if began.elapsed() >= STABLE => {
                             tracing::debug!(node = self.addr(), reason, "connecting again");
                             self.enter(State::Connecting);
+                            self.hold();
                             self.lose(false, reason);
                             continue;
                         }
@@ -503,7 +504,7 @@ impl Link {
                 () = self.news.notified() => {}
                 () = sleep(jittered) => {}
             }
-            pause = (pause * 2).min(if self.is_holding() { RETRY_HOLDING } else { RETRY_MAX });
+            pause = (pause * 2).min(if self.has_requests() { RETRY_HOLDING } else { RETRY_MAX });
         }
     }
 

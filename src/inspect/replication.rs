@@ -37,7 +37,8 @@ impl Pairing {
             false => view.table.stream_from(*id).map(|stream| (&stream.standby, stream)),
         });
         Pairing {
-            is_standby,
+            // Load balancers and clients of Sentinel avoid a replica that has lost its master.
+            is_standby: is_standby || server.why_out_of_service().is_some(),
             partner: pair.map(|(partner, _)| partner.clone()),
             is_in_sync: status.phase == Phase::InSync
                 && pair.is_some_and(|(_, it)| it.is_in_sync && it.number == status.stream),

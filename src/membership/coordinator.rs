@@ -27,8 +27,8 @@ use super::wire::{Answer, Origin, Request};
 use crate::cluster::commit::Inquiry;
 use crate::cluster::{
     ClusterHandle, ClusterTable, ClusterView, Epoch, Errand, Follower, Grant, Heartbeat, Identity,
-    LostKeys, Monitor, NodeId, Order, PendingOrders, Ports, Role, Situation, SlotTable, Status,
-    now_ms,
+    LostKeys, Monitor, NodeId, Order, PendingOrders, Ports, Role, Route, Situation, SlotTable,
+    Status, now_ms,
 };
 use crate::server::Server;
 use authority::{AuthorityState, written};
@@ -39,6 +39,7 @@ use sightings::Sightings;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::{mpsc::Receiver, watch};
 
@@ -73,6 +74,8 @@ pub(super) struct Driver<N> {
     voters_ms: u64,
     started_ms: u64,
     is_leaving: bool,
+    /// This server has no quorum, and no node has a lease. Requests would only wait for their refusal.
+    is_stranded: bool,
     stop: ClusterStop,
     server: Arc<Server>,
     cluster: Arc<ClusterHandle>,
@@ -131,6 +134,7 @@ impl<N: Connections> Driver<N> {
             voters_ms: now,
             started_ms: now,
             is_leaving: false,
+            is_stranded: false,
             stop: ClusterStop::default(),
             server,
             ports: cluster.ports.subscribe(),
@@ -340,6 +344,9 @@ impl<N: Connections> Driver<N> {
                 self.granted(&grant);
             }
             Event::Answered(id, answer @ (Answer::Noted | Answer::Duplicate(_))) => {
+                if matches!(&answer, Answer::Duplicate(address) if self.is_namesake(id, address)) {
+                    return;
+                }
                 self.monitor.answered(now_ms(), id);
                 self.duplicate.check(now_ms(), &answer, &self.server);
             }
@@ -355,7 +362,9 @@ impl<N: Connections> Driver<N> {
                     data.note_coordinators_later(self.network.coordinator_addresses());
                 }
                 self.challenge(id);
-                self.news(0);
+                if !self.network.is_large() {
+                    self.news(0);
+                }
             }
             Event::Rival(id) => self.challenge(id),
             Event::Probed(id, refuses) => {
@@ -408,6 +417,10 @@ impl<N: Connections> Driver<N> {
 
     fn heartbeat(&mut self, id: NodeId, heartbeat: Heartbeat, channel: Channel) {
         let now = now_ms();
+        if self.is_namesake(id, &heartbeat.address) {
+            // A lone authority sends no heartbeats, so only this tells the other one.
+            return self.network.answer(channel, Answer::Duplicate(heartbeat.address));
+        }
         if !self.note_holding(&heartbeat) {
             return self.network.answer(channel, Answer::Noted);
         }
@@ -462,6 +475,19 @@ impl<N: Connections> Driver<N> {
         if is_news || begins_to_leave {
             self.publish();
         }
+    }
+
+    /// Returns whether another member announces the address of this server, and reports that.
+    fn is_namesake(&mut self, id: NodeId, address: &str) -> bool {
+        let is_namesake = address == self.cluster.address && self.server.process.is_server();
+        if is_namesake {
+            self.duplicate.report_address(
+                &self.server,
+                id,
+                self.network.host(id).unwrap_or("unknown"),
+            );
+        }
+        is_namesake
     }
 
     /// Records what a node has lost in moves. Returns whether that is news. Only the authority adds it to its metric, so
@@ -542,6 +568,26 @@ impl<N: Connections> Driver<N> {
         self.monitor.set_join_failures(failures.collect());
         publish_service(&self.cluster, &self.monitor, change);
         publish_versions(&self.cluster, self.network.spoken());
+        self.check_quorum(now);
+    }
+
+    /// Tells requests whether to wait for an election, and the network whether this coordinator may win one.
+    fn check_quorum(&mut self, now: u64) {
+        let view = self.cluster.cluster_view();
+        let lacks_majority = view.status.as_ref().is_some_and(|status| status.rescue().is_some());
+        let lacks_quorum = lacks_majority || self.monitor.service().has_lost_authority(now);
+        self.cluster.lacks_quorum.store(lacks_quorum, Relaxed);
+        let is_stranded =
+            lacks_quorum && !self.monitor.service().is_serving() && self.server.process.is_server();
+        if std::mem::replace(&mut self.is_stranded, is_stranded) != is_stranded {
+            self.publish();
+        }
+        let may_lead = match view.status.as_ref().and_then(|status| status.group.as_ref()) {
+            _ if self.decides.is_some() => true,
+            Some(group) => group.voters.iter().any(|voter| voter.member == self.cluster.id),
+            None => self.is_in_group(),
+        };
+        self.network.set_observer(!may_lead && self.server.process.is_server());
     }
 
     /// Returns whether there is a voter without a connection to this coordinator.
@@ -566,7 +612,7 @@ impl<N: Connections> Driver<N> {
             false => SlotTable::of_table(
                 follower.cluster_table(),
                 |id| follower.is_down(id),
-                |slot| follower.route(slot),
+                |slot| if self.is_stranded { Route::Down } else { follower.route(slot) },
             ),
         };
         self.cluster.routes.send_if_modified(|routes| {

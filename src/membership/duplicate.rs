@@ -1,9 +1,12 @@
-//! Stops a member whose data directory is a copy of another member's: both have the same id.
+//! Stops a member whose data directory is a copy of another member's: both have the same id. Also stops a server
+//! that announces the address of another one.
 
 use super::disk::DataDir;
 use super::wire::Answer;
 use crate::cluster::HEARTBEAT_MS;
+use crate::cluster::NodeId;
 use crate::server::Server;
+use crate::state::Phase;
 
 /// For how long the authority has to report another process with the same id. It also does so for a member that has
 /// moved to another address, until the lease of the last process has ended.
@@ -16,13 +19,15 @@ pub(super) struct Duplicate {
     data: String,
     /// The times of the first and the last report.
     reported_ms: Option<(u64, u64)>,
+    /// The last member that was reported for its address.
+    namesake: Option<NodeId>,
 }
 
 impl Duplicate {
     /// Creates the state of a member with this data directory.
     pub(super) fn new(data: Option<&DataDir>) -> Self {
         let data = data.map_or_else(String::new, |data| data.path().display().to_string());
-        Duplicate { data, reported_ms: None }
+        Duplicate { data, reported_ms: None, namesake: None }
     }
 
     /// Stops the server if the authority keeps reporting another process with the same id.
@@ -34,6 +39,27 @@ impl Duplicate {
                 "stopping: another member with the same id is running at {address}, so {data} is a copy of its data directory. \
                  Delete the files in {data} and start this member again: it then gets an id of its own"
             );
+            server.fail();
+        }
+    }
+
+    /// Reports that the member `other`, which connects from `host`, announces the address of this server. Stops this
+    /// server, unless it serves already: then the other one is the newcomer.
+    pub(super) fn report_address(&mut self, server: &Server, other: NodeId, host: &str) {
+        let Some(own) =
+            server.cluster_handle().filter(|_| self.namesake.replace(other) != Some(other))
+        else {
+            return;
+        };
+        let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        tracing::error!(
+            "two servers announce {}: this one on {} (member {}), and the one on {host} (member {other}). Give each its \
+             own address with --bind or --cluster-announce",
+            own.address,
+            name.trim(),
+            own.id
+        );
+        if server.phase() == Phase::Loading {
             server.fail();
         }
     }

@@ -4,18 +4,22 @@ mod address;
 mod affiliation;
 mod clock;
 pub(super) mod connections;
+mod dials;
 mod discovery;
 mod drivers;
 mod failure_log;
 mod in_process;
 mod muxer;
+mod pacing;
 mod preface;
 mod probes;
+mod referrals;
 mod seeds;
 mod socket;
 mod transport;
 
 use super::settings::{Kind, Settings};
+use super::wire::Answer;
 use super::wire::{Holding, Request, SentAnswer, SentRequest, is_credible, node_id};
 use crate::cluster::status::machines::Card;
 use crate::cluster::{self, ClusterId, NodeId, Profile};
@@ -24,15 +28,19 @@ use address::{host_and_port, in_words, multiaddr, socket_addr};
 use affiliation::{Affiliation, Own};
 use anyhow::{Context, Result};
 use connections::{Channel, Connections, Event, Occupant};
+use dials::{Dial, Dials, Target};
 use discovery::Discovery;
 use failure_log::FailureLog;
+use libp2p::core::Endpoint;
 use libp2p::core::transport::ListenerId;
 use libp2p::futures::StreamExt;
 use libp2p::identity::Keypair;
 use libp2p::request_response;
-use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
+use libp2p::swarm::dial_opts::DialOpts;
+use libp2p::swarm::{ConnectionId, NetworkBehaviour};
 use libp2p::swarm::{DialError, ListenError, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Swarm, identify, kad};
+use pacing::Need;
 use preface::Failure;
 use seeds::{Outcome, Seed};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,8 +53,15 @@ const COORDINATORS: &[u8] = b"/larder/coordinators";
 /// Interval between announcements in the DHT: after members have connected or disconnected, and otherwise.
 const PROVIDE_SOON: Duration = Duration::from_secs(3);
 const PROVIDE_EVERY: Duration = Duration::from_secs(10);
+/// In a large cluster, the pause between lookups is this for each connected coordinator, and longer while the
+/// authority is heard.
+/// Otherwise, the lookups of an overloaded cluster would keep it overloaded.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(500);
+const LOOKUP_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A coordinator that has been silent for this long is disconnected, as the connection may be dead.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The same in a large cluster, where new connections of all members would overload a leader that is only slow.
+const LARGE_SILENCE_MAX: Duration = Duration::from_secs(15);
 /// Limits for incoming connections that have not proved the cluster's key yet.
 const PENDING: PendingLimits =
     PendingLimits { of_address: 128, of_strangers: 512, grace: Duration::from_secs(1) };
@@ -75,6 +90,9 @@ struct Contact {
     holding: Option<Holding>,
     card: Option<Card>,
     clock: clock::Offset,
+    pace: pacing::Pace,
+    /// How many coordinators its last heartbeat has counted.
+    coordinators: Option<usize>,
 }
 
 /// A member's network.
@@ -83,6 +101,7 @@ pub(super) struct Network {
     listener: ListenerId,
     contacts: BTreeMap<NodeId, Contact>,
     discovery: Discovery,
+    dials: Dials,
     /// Coordinators that are being dialled after a lookup.
     looked_up: BTreeSet<PeerId>,
     kind: Kind,
@@ -91,6 +110,14 @@ pub(super) struct Network {
     is_from_memory: bool,
     /// The settings that this node sends with its heartbeats.
     pub(super) profile: Option<Profile>,
+    /// The epoch that coordinators wait for before they send requests to this node.
+    pub(super) awaited_epoch: cluster::Epoch,
+    /// This coordinator needs few heartbeats.
+    is_observer: bool,
+    /// When coordinators were last looked up in the DHT.
+    searched: Instant,
+    /// The address on which this member listens.
+    ip: IpAddr,
     holding: Option<Holding>,
     card: Option<Card>,
     failure_log: FailureLog,
@@ -156,9 +183,14 @@ impl Network {
             contacts: BTreeMap::new(),
             discovery: Discovery::new(settings.join.clone(), known, kind),
             looked_up: BTreeSet::new(),
+            dials: Dials::default(),
             kind,
             affiliation,
             is_from_memory: false,
+            awaited_epoch: 0,
+            is_observer: false,
+            searched: Instant::now(),
+            ip: addr.ip(),
             profile: None,
             holding: None,
             card: None,
@@ -278,7 +310,8 @@ impl Network {
 
     /// Announces this coordinator in the DHT if that is due.
     fn provide(&mut self) {
-        let is_due = self.provided.is_none_or(|last| last.elapsed() >= self.provide_after);
+        let pause = if self.is_large() { PROVIDE_EVERY } else { self.provide_after };
+        let is_due = self.provided.is_none_or(|last| last.elapsed() >= pause);
         if !self.kind.coordinates() || !is_due || self.contacts.is_empty() {
             return;
         }
@@ -291,10 +324,16 @@ impl Network {
 
     /// Dials known addresses that are due, and looks up coordinators.
     fn discover(&mut self) {
-        let has_coordinator = !self.coordinators().is_empty();
-        let addresses = self.discovery.due(has_coordinator);
+        let coordinators = self.coordinators().len();
+        let addresses = self.discovery.due(coordinators > 0);
         self.dial_all(addresses);
-        if !self.contacts.is_empty() {
+        let pause = match self.is_large() {
+            true if !self.discovery.is_missing() => LOOKUP_PAUSE_MAX,
+            true => LOOKUP_PAUSE * coordinators as u32,
+            false => Duration::ZERO,
+        };
+        if !self.contacts.is_empty() && self.searched.elapsed() >= pause {
+            self.searched = Instant::now();
             self.swarm.behaviour_mut().kad.get_providers(key());
         }
     }
@@ -306,13 +345,42 @@ impl Network {
             if self.contacts.values().any(is_there) {
                 self.discovery.dialled(address, &Outcome::Connected);
             } else {
-                let dial = DialOpts::unknown_peer_id().address(multiaddr(address)).build();
+                let options = DialOpts::unknown_peer_id().address(multiaddr(address)).build();
+                self.dials
+                    .add(Dial { target: Target::Address(address), options }, !self.is_large());
+            }
+        }
+    }
+
+    /// Begins the dials that are due.
+    fn dial_queued(&mut self) {
+        while let Some(Dial { target, options }) = self.dials.begin() {
+            let id = options.connection_id();
+            match (target, self.swarm.dial(options).inspect_err(|_| self.dials.end(id))) {
                 // Immediate failures are retried later, except that libp2p refuses to dial an address on which it
                 // listens.
-                if let Err(DialError::NoAddresses) = self.swarm.dial(dial) {
+                (Target::Address(address), Err(DialError::NoAddresses)) => {
                     self.cannot_reach(&multiaddr(address), &Failure::Oneself);
                 }
+                (Target::Peer(peer), Ok(())) => _ = self.looked_up.insert(peer),
+                _ => {}
             }
+        }
+    }
+
+    /// Returns whether this member belongs to a `larder server`.
+    fn is_server(&self) -> bool {
+        self.card.as_ref().is_some_and(|card| !card.machine.is_empty())
+    }
+
+    /// Ends the lookups by which Kademlia fills its table. In a cluster of servers, that has only coordinators, to which
+    /// each member connects anyway. Kademlia has no setting for this, and begins again for each new entry.
+    fn end_bootstrap(&mut self) {
+        if self.is_server() {
+            let queries = self.swarm.behaviour_mut().kad.iter_queries_mut();
+            queries
+                .filter(|it| matches!(it.info(), kad::QueryInfo::Bootstrap { .. }))
+                .for_each(|mut it| it.finish());
         }
     }
 
@@ -324,8 +392,14 @@ impl Network {
             // This process was paused itself.
             self.contacts.values_mut().for_each(|contact| contact.heard = Instant::now());
         }
+        let is_large = self.is_large();
         let is_silent = |contact: &&Contact| {
-            contact.kind.is_some_and(Kind::coordinates) && contact.heard.elapsed() >= SILENCE_MAX
+            let allowed = match contact.pace.need {
+                _ if !is_large => SILENCE_MAX,
+                Need::News => LARGE_SILENCE_MAX + pacing::SELDOM,
+                Need::Regular | Need::All => LARGE_SILENCE_MAX,
+            };
+            contact.kind.is_some_and(Kind::coordinates) && contact.heard.elapsed() >= allowed
         };
         let silent: Vec<PeerId> =
             self.contacts.values().filter(is_silent).map(|contact| contact.peer).collect();
@@ -344,7 +418,8 @@ impl Network {
                 self.take_kad(event);
                 None
             }
-            SwarmEvent::ConnectionEstablished { peer_id, endpoint, .. } => {
+            SwarmEvent::ConnectionEstablished { peer_id, endpoint, connection_id, .. } => {
+                self.dials.end(connection_id);
                 let remote = socket_addr(endpoint.get_remote_address());
                 let new = Contact {
                     peer: peer_id,
@@ -355,6 +430,8 @@ impl Network {
                     dialled: Vec::new(),
                     protocol: None,
                     clock: clock::Offset::default(),
+                    pace: pacing::Pace::new(),
+                    coordinators: None,
                     profile: None,
                     holding: None,
                     card: None,
@@ -362,6 +439,8 @@ impl Network {
                 (self.is_changed, self.provide_after) = (true, PROVIDE_SOON);
                 self.looked_up.remove(&peer_id);
                 let contact = self.contacts.entry(node_id(&peer_id)).or_insert(new);
+                // The member may have restarted without closing its last connection.
+                contact.pace.repeat();
                 if let Some(addr) = remote {
                     self.pending.know(addr.ip());
                     if endpoint.is_dialer() {
@@ -382,7 +461,8 @@ impl Network {
                 self.swarm.add_external_address(address);
                 None
             }
-            SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
+            SwarmEvent::OutgoingConnectionError { peer_id, error, connection_id } => {
+                self.dials.end(connection_id);
                 self.cannot_dial(peer_id, error);
                 None
             }
@@ -474,6 +554,9 @@ impl Network {
         &mut self,
         event: request_response::Event<SentRequest, SentAnswer>,
     ) -> Option<Event> {
+        if let request_response::Event::OutboundFailure { peer, .. } = &event {
+            self.contacts.get_mut(&node_id(peer))?.pace.repeat();
+        }
         let request_response::Event::Message { peer, message, .. } = event else { return None };
         let theirs = match &message {
             request_response::Message::Request { request, .. } => request.cluster,
@@ -486,10 +569,22 @@ impl Network {
         let id = node_id(&peer);
         if let Some(contact) = self.contacts.get_mut(&id) {
             contact.heard = Instant::now();
+            contact.pace.need = match &message {
+                request_response::Message::Response { response, .. } => match &response.answer {
+                    Answer::Grant(..) => Need::All,
+                    _ if response.is_observer => Need::News,
+                    Answer::Noted => Need::Regular,
+                    _ => contact.pace.need,
+                },
+                request_response::Message::Request { request, .. } => match request.request {
+                    Request::News(_) => Need::All,
+                    _ => contact.pace.need,
+                },
+            };
         }
         match message {
             request_response::Message::Request {
-                request: SentRequest { request, holding, profile, card, .. },
+                request: SentRequest { request, holding, profile, card, coordinators, .. },
                 channel,
                 ..
             } => {
@@ -508,10 +603,12 @@ impl Network {
                     (self.contacts.get_mut(&id), &request)
                 {
                     (contact.holding, contact.card) = (Some(holding.unwrap_or_default()), card);
+                    contact.coordinators = coordinators;
                 }
-                Some(Event::Asked(id, request, Channel::Member(channel)))
+                Some(Event::Asked(id, request, Channel::Member(id, channel)))
             }
             request_response::Message::Response { response, .. } => {
+                self.follow_referrals(response.referrals);
                 Some(Event::Answered(id, response.answer))
             }
         }
@@ -520,9 +617,11 @@ impl Network {
     fn take_identify(&mut self, event: identify::Event) -> Option<Event> {
         let identify::Event::Received { peer_id, info, .. } = event else { return None };
         let kind = Kind::read(&info.agent_version)?;
+        // Nodes in the table would make all nodes connect to each other.
+        let is_wanted = kind.coordinates() || !self.is_server();
         let kad = &mut self.swarm.behaviour_mut().kad;
         // Kademlia does not learn the addresses of incoming connections by itself.
-        for address in &info.listen_addrs {
+        for address in info.listen_addrs.iter().filter(|_| is_wanted) {
             kad.add_address(&peer_id, address.clone());
         }
         let id = node_id(&peer_id);
@@ -540,6 +639,7 @@ impl Network {
                 profile: None,
                 holding: None,
                 card: None,
+                coordinators: None,
                 request: Request::Empty,
             };
             self.swarm.behaviour_mut().rpc.send_request(&peer_id, empty);
@@ -559,15 +659,21 @@ impl Network {
             ..
         })) = result
         {
-            // Dial now, while the query still knows their addresses.
-            for peer in providers {
-                let dial = DialOpts::peer_id(peer)
-                    .condition(PeerCondition::DisconnectedAndNotDialing)
-                    .build();
-                // The provider may be connected already, or be this member itself.
-                if self.swarm.dial(dial).is_ok() {
-                    self.looked_up.insert(peer);
-                }
+            let own = *self.swarm.local_peer_id();
+            for peer in providers
+                .into_iter()
+                .filter(|it| *it != own && !self.contacts.contains_key(&node_id(it)))
+            {
+                // Only the running query knows the addresses.
+                let (kad, unused) =
+                    (&mut self.swarm.behaviour_mut().kad, ConnectionId::new_unchecked(0));
+                let addresses = kad.handle_pending_outbound_connection(
+                    unused,
+                    Some(peer),
+                    &[],
+                    Endpoint::Dialer,
+                );
+                self.dials.add(Dial::of_peer(peer, addresses.unwrap_or_default()), false);
             }
         }
     }

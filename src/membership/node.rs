@@ -303,7 +303,7 @@ impl Driver {
                 if let Some(data) = &self.data {
                     data.note_coordinators_later(self.network.coordinator_addresses());
                 }
-                self.lease.news(now, 0)
+                if self.network.is_large() { Vec::new() } else { self.lease.news(now, 0) }
             }
             Event::Closed(_) => {
                 self.is_deserted |=
@@ -421,6 +421,8 @@ impl Driver {
                     let mut profile = profile(&self.server, &self.store, self.transfers.clone());
                     profile.pairing = self.lease.report();
                     self.network.profile = Some(profile);
+                    self.network.awaited_epoch =
+                        self.lease.cluster_table().awaited_epoch(self.cluster.id);
                     self.network.set_holding(self.holding());
                     if !self.file.keeps_node_out() {
                         self.network.ask_coordinators(&Request::Heartbeat(heartbeat));

@@ -14,6 +14,7 @@ use crate::cluster::{
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::net::SocketAddr;
 
 /// Maximum length of a RESP address.
 const ADDRESS_MAX: usize = 300;
@@ -29,6 +30,8 @@ pub(super) struct SentRequest {
     /// The sender's metadata, with its heartbeats.
     pub(super) holding: Option<Holding>,
     pub(super) card: Option<Card>,
+    /// With heartbeats: to how many coordinators the sender is connected, counting itself.
+    pub(super) coordinators: Option<usize>,
     pub(super) request: Request,
 }
 
@@ -45,6 +48,8 @@ pub(super) struct Holding {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) vote: Option<Vote>,
     pub(super) survey: Survey,
+    /// The number of nodes with slots that are up, but that this coordinator has not reached for a while.
+    pub(super) unreachable: Option<u16>,
 }
 
 /// What a grant says about metadata, and to operators.
@@ -133,6 +138,8 @@ struct RequestFields {
     #[serde(skip_serializing_if = "Option::is_none")]
     card: Option<Card>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    coordinators: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<Frame>,
     #[serde(skip_serializing_if = "Option::is_none")]
     voters: Option<VoterOrder>,
@@ -202,9 +209,17 @@ struct Duplicate {
 }
 
 impl From<SentRequest> for RequestFields {
-    fn from(SentRequest { cluster, profile, holding, card, request }: SentRequest) -> Self {
-        let mut fields =
-            RequestFields { cluster, profile, holding, card, ..RequestFields::default() };
+    fn from(
+        SentRequest { cluster, profile, holding, card, coordinators, request }: SentRequest,
+    ) -> Self {
+        let mut fields = RequestFields {
+            cluster,
+            profile,
+            holding,
+            card,
+            coordinators,
+            ..RequestFields::default()
+        };
         match request {
             Request::Heartbeat(heartbeat) => fields.heartbeat = Some(heartbeat),
             Request::News(epoch) => fields.news = Some(News { epoch }),
@@ -233,7 +248,7 @@ impl From<SentRequest> for RequestFields {
 impl From<RequestFields> for SentRequest {
     fn from(mut fields: RequestFields) -> Self {
         let (cluster, profile, holding) = (fields.cluster, fields.profile.take(), fields.holding);
-        let card = fields.card.take();
+        let (card, coordinators) = (fields.card.take(), fields.coordinators);
         let request = match fields {
             RequestFields { heartbeat: Some(heartbeat), .. } => Request::Heartbeat(heartbeat),
             RequestFields { news: Some(News { epoch }), .. } => Request::News(epoch),
@@ -255,7 +270,7 @@ impl From<RequestFields> for SentRequest {
             RequestFields { inquiries: Some((epoch, all)), .. } => Request::Inquiries(epoch, all),
             _ => Request::Empty,
         };
-        SentRequest { cluster, profile, holding, card, request }
+        SentRequest { cluster, profile, holding, card, coordinators, request }
     }
 }
 
@@ -266,6 +281,18 @@ pub(super) struct SentAnswer {
     /// As in [`SentRequest`].
     pub(super) cluster: Option<ClusterId>,
     pub(super) answer: Answer,
+    /// The sender needs the receiver's heartbeats only now and then (`network/pacing.rs`).
+    pub(super) is_observer: bool,
+    /// The coordinators to which the sender is connected, if the receiver has counted fewer.
+    pub(super) referrals: Vec<Referral>,
+}
+
+/// Where a coordinator listens for members.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Referral {
+    /// Its name in libp2p.
+    pub(super) peer: Vec<u8>,
+    pub(super) addresses: Vec<SocketAddr>,
 }
 
 /// An answer.
@@ -275,7 +302,8 @@ pub(super) enum Answer {
     Grant(Box<Grant>, Box<Origin>),
     /// Between voters: the number of the frame, and the text, which is empty if the voter is not ready.
     Group(u64, String),
-    /// From the authority, to a heartbeat: another process with the sender's id is running at this address.
+    /// From the authority, to a heartbeat: another process with the sender's id is running at this address. From any
+    /// coordinator, with the sender's own address: the coordinator announces that address, too.
     Duplicate(String),
     /// To [`Request::Stopping`].
     Readiness(Readiness),
@@ -303,14 +331,19 @@ struct AnswerFields {
     readiness: Option<Readiness>,
     #[serde(skip_serializing_if = "Option::is_none")]
     unfounded: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_observer: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    referrals: Vec<Referral>,
     /// A field that the next release might add.
     #[cfg(feature = "next-protocol")]
     next: u64,
 }
 
 impl From<SentAnswer> for AnswerFields {
-    fn from(SentAnswer { cluster, answer }: SentAnswer) -> Self {
-        let mut fields = AnswerFields { cluster, ..AnswerFields::default() };
+    fn from(SentAnswer { cluster, answer, is_observer, referrals }: SentAnswer) -> Self {
+        let mut fields =
+            AnswerFields { cluster, is_observer, referrals, ..AnswerFields::default() };
         match answer {
             Answer::Grant(grant, origin) => {
                 (fields.grant, fields.origin) = (Some(grant), Some(origin));
@@ -326,8 +359,9 @@ impl From<SentAnswer> for AnswerFields {
 }
 
 impl From<AnswerFields> for SentAnswer {
-    fn from(fields: AnswerFields) -> Self {
-        let cluster = fields.cluster;
+    fn from(mut fields: AnswerFields) -> Self {
+        let referrals = std::mem::take(&mut fields.referrals);
+        let (cluster, is_observer) = (fields.cluster, fields.is_observer);
         let answer = match fields {
             AnswerFields { grant: Some(grant), origin: Some(origin), .. } => {
                 Answer::Grant(grant, origin)
@@ -341,7 +375,7 @@ impl From<AnswerFields> for SentAnswer {
             // This includes answers that only newer releases know.
             _ => Answer::Noted,
         };
-        SentAnswer { cluster, answer }
+        SentAnswer { cluster, answer, is_observer, referrals }
     }
 }
 
@@ -461,6 +495,7 @@ mod tests {
             let policy = "noeviction".to_owned();
             let profile = Some(Profile { policy, has_password: true, ..Profile::default() });
             let sent = SentRequest {
+                coordinators: None,
                 cluster: Some(ClusterId(7)),
                 profile,
                 holding: Some(Holding::default()),
@@ -493,7 +528,12 @@ mod tests {
         let group = Answer::Group(3, "text".to_owned());
         let grant = Answer::Grant(Box::new(grant), Box::new(origin));
         for answer in [grant, group, Answer::Duplicate("h:1".to_owned()), Answer::Noted] {
-            let sent = SentAnswer { cluster: Some(ClusterId(7)), answer };
+            let sent = SentAnswer {
+                is_observer: false,
+                referrals: Vec::new(),
+                cluster: Some(ClusterId(7)),
+                answer,
+            };
             let mut value = to_value(&sent).unwrap();
             add_field(&mut value);
             assert_eq!(from_value::<SentAnswer>(value.clone()).unwrap(), sent, "{value}");
@@ -506,8 +546,18 @@ mod tests {
         let (request, answer) = (Request::Empty, Answer::Noted);
         assert_eq!(
             from_value::<SentRequest>(value.clone()).unwrap(),
-            SentRequest { cluster: None, profile: None, holding: None, card: None, request }
+            SentRequest {
+                coordinators: None,
+                cluster: None,
+                profile: None,
+                holding: None,
+                card: None,
+                request
+            }
         );
-        assert_eq!(from_value::<SentAnswer>(value).unwrap(), SentAnswer { cluster: None, answer });
+        assert_eq!(
+            from_value::<SentAnswer>(value).unwrap(),
+            SentAnswer { is_observer: false, referrals: Vec::new(), cluster: None, answer }
+        );
     }
 }

@@ -255,11 +255,16 @@ impl Node {
         call.session.client.note_command(found.id);
         if let Some(start) = found.row.run.walk {
             keyspace.release();
-            // A walk takes many rounds, so its record says only that it has begun.
+            // A walk takes many rounds, so its first record says only that it has begun.
             Recording::begin(call, || found.row.has_effects())
                 .into_iter()
                 .for_each(|it| it.end(call));
-            return self.walk(call, found, *args, start);
+            let recording = Recording::begin(call, || found.row.has_effects());
+            let outcome = self.walk(call, found, *args, start);
+            if let (Some(recording), Outcome::Done { .. }) = (recording, outcome) {
+                recording.end(call);
+            }
+            return outcome;
         }
         if found.row.run.wait.is_some() && !call.session.in_exec {
             keyspace.release();

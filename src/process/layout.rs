@@ -7,9 +7,10 @@ use crate::config::{
     Config, Misuse, Setting, check_address, join_address, port_of, split_addresses,
 };
 use crate::net::in_process;
+use crate::net::interfaces::{is_own, source};
 use crate::server::resolve;
 use anyhow::{Context, Result, bail};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// The default distance between the port for clients and the port for members, as in Redis Cluster.
 pub(super) const CONTROL_PORT_OFFSET: u16 = 10_000;
@@ -62,6 +63,13 @@ impl Layout {
         let ips =
             hosts.iter().map(|host| Ok(resolve(host)?[0].ip())).collect::<Result<Vec<_>>>()?;
         let mut ip = ips.iter().copied().find(|ip| !ip.is_loopback()).unwrap_or(ips[0]);
+        // Members listen on one family, which must be that of the others.
+        let has_family = |ip: &IpAddr| {
+            join.iter().flat_map(|name| addresses(name)).any(|it| it.is_ipv4() == ip.is_ipv4())
+        };
+        if ips.len() > 1 && !has_family(&ip) {
+            ip = ips.iter().copied().find(|it| !it.is_loopback() && has_family(it)).unwrap_or(ip);
+        }
         let announced = config.text_of(Setting::ClusterAnnounce);
         let announced_port = port_of(&announced);
         let host = match announced_port {
@@ -69,7 +77,15 @@ impl Layout {
             None if !announced.is_empty() => {
                 host_of(&join_address(&announced, 0).context("--cluster-announce")?).to_owned()
             }
-            None if ip.is_unspecified() && !join.is_empty() => own_host(&join)?,
+            None if ip.is_unspecified() && !join.is_empty() => own_host(&join, ip)?,
+            None if ip.is_loopback()
+                && let Some(other) = other_machine(&join) =>
+            {
+                bail!(Misuse(format!(
+                    "this server listens on {ip}, which {other} cannot reach: give --bind an address of this machine's \
+                 network, or 0.0.0.0"
+                )))
+            }
             None => {
                 if ip.is_unspecified() {
                     ip = if ip.is_ipv4() {
@@ -109,23 +125,40 @@ impl Layout {
     }
 }
 
-/// Returns the host of this machine, which listens on all its addresses: the one in `join`, or else the address from which it
-/// would connect there. No packet is sent.
-fn own_host(join: &[String]) -> Result<String> {
-    let found = join.iter().filter_map(|name| Some((name, *resolve(name).ok()?.first()?)));
-    let found: Vec<_> = found.collect();
-    if let Some((name, _)) = found.iter().find(|(_, addr)| UdpSocket::bind((addr.ip(), 0)).is_ok())
-    {
+fn addresses(name: &str) -> Vec<SocketAddr> {
+    resolve(name).unwrap_or_default()
+}
+
+/// Returns a name in `join` that leads to another machine.
+fn other_machine(join: &[String]) -> Option<&str> {
+    join.iter().find(|name| !addresses(name).iter().all(is_own)).map(|name| host_of(name))
+}
+
+/// Returns the host of this machine, which listens on all its addresses of the family of `ip`: its name in `join`, or else
+/// the address from which it would connect there.
+fn own_host(join: &[String], ip: IpAddr) -> Result<String> {
+    let has_others = other_machine(join).is_some();
+    let is_own_name = |name: &&String| {
+        let is_everybody = host_of(name) == "localhost"
+            || name.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());
+        // The name of a headless service also has the addresses of other machines.
+        let found = addresses(name);
+        found.iter().any(|it| it.is_ipv4() == ip.is_ipv4() || it.ip().is_loopback())
+            && !(has_others && is_everybody)
+            && found.iter().all(is_own)
+    };
+    if let Some(name) = join.iter().find(is_own_name) {
         return Ok(host_of(name).to_owned());
     }
-    let source = |(_, addr): &(&String, SocketAddr)| {
-        let socket = UdpSocket::bind(if addr.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-        socket.connect(addr).and_then(|()| socket.local_addr()).ok()
-    };
-    match found.iter().find_map(source) {
+    let all = join.iter().flat_map(|name| addresses(name));
+    match all
+        .filter(|it| it.is_ipv4() == ip.is_ipv4() && !it.ip().is_loopback())
+        .find_map(|it| source(&it))
+    {
         Some(addr) => Ok(host_of(&addr.to_string()).to_owned()),
         None => bail!(
-            "no name in --join has an address, so this machine cannot tell its own: give it with --bind or --cluster-announce"
+            "no name in --join has an address of the same family as {ip}, so this machine cannot tell its own: give it \
+             with --bind or --cluster-announce"
         ),
     }
 }

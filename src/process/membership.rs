@@ -133,6 +133,7 @@ fn card(server: &Server, announced: &str) -> Card {
     Card {
         release: env!("RELEASE").to_owned(),
         machine: machine.unwrap_or_default(),
+        zone: config.text_of(Setting::Zone),
         plain_port: outside(config.number_of(Setting::Port) as u16),
         tls_port: outside(config.tls_port()),
         sentinel_port: super::sentinel::port(config),

@@ -125,7 +125,8 @@ async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>) {
             say(&format!("Not serving yet: {}{why}", if is_new { FOUNDING } else { "" }));
             remind_at = Instant::now() + REMINDER;
         }
-        sleep(CHECK_INTERVAL).await;
+        // A long wait must leave the CPU to the members.
+        sleep((server.started.elapsed() / 50).clamp(CHECK_INTERVAL, PROTECTION_INTERVAL)).await;
     }
     reconnected(coordinator, cluster).await;
     if let Some(node) = nodes.iter().find(|node| has_all_slots(node)).cloned() {

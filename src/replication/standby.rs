@@ -12,7 +12,7 @@ mod line;
 pub(crate) use backlog::Retained;
 
 use super::pace::Pace;
-use crate::cluster::Member;
+use crate::cluster::{ELECTION_MAX_MS, Member};
 use crate::journal::{Reader, frame};
 use crate::slot::SlotSet;
 use crate::state::Server;
@@ -33,7 +33,7 @@ use tokio::time::sleep;
 /// Maximum number of steps of the walk in a round.
 const STEPS_MAX: usize = 16;
 /// How long output waits for a stalled stream while the node has no lease. An election takes less.
-const LAPSE_MAX: Duration = Duration::from_secs(3);
+const LAPSE_MAX: Duration = Duration::from_millis(ELECTION_MAX_MS);
 const LAPSE_CHECK: Duration = Duration::from_millis(100);
 /// How long output counts as lost after its stream: it may stem from earlier requests.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -189,7 +189,7 @@ impl Task {
             sleep(LAPSE_CHECK).await;
             let has_lease = self.server.member().is_some_and(|cluster| cluster.has_lease());
             lapse = if has_lease { Duration::ZERO } else { lapse + LAPSE_CHECK };
-            if lapse >= LAPSE_MAX {
+            if lapse >= LAPSE_MAX || !has_lease && self.server.lacks_quorum() {
                 self.outflow.give_up();
             }
         }

@@ -12,6 +12,8 @@ use std::time::Duration;
 /// Pause between two looks. A coordinator waits for at least 50 ms, by default for a second. It tells from
 /// this delay that the node is busy (`coordinator/backend/lag.rs`).
 const PAUSE: Duration = Duration::from_millis(50);
+/// Up to this many connections are all looked at each time.
+const FEW: usize = 8;
 
 /// Starts to reply to heartbeats that the workers of a node are late for.
 pub(super) fn start(server: &Arc<Server>) {
@@ -30,6 +32,14 @@ async fn watch(server: Weak<Server>) {
             return;
         }
         let mut controls = server.coordinators.controls();
+        if controls.len() > FEW {
+            // Each look is a system call. A worker that has just answered one heartbeat will answer the others.
+            let now = server.now_us() / 1000;
+            let recent =
+                controls.iter().filter(|it| u128::from(it.idle_ms(now)) < PAUSE.as_millis());
+            let awake: Vec<_> = recent.map(|it| it.assignment.worker()).collect();
+            controls.retain(|client| !awake.contains(&client.assignment.worker()));
+        }
         controls.retain(|client| has_input(client));
         for client in controls.iter().filter(|client| waiting.contains(&client.id)) {
             // If the connection is closed, its worker will notice.

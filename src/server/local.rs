@@ -116,6 +116,11 @@ impl LocalNode {
                 let args = args();
                 !found.row.keys.positions(args).all(|at| self.is_confirmed(store.hash(args.at(at))))
             }
+            // These would make the reads behind them wait for writes of other keys.
+            _ if found.row.has(flag::TXN_STEP) => match args().at(3) {
+                b"REGISTER" | b"CONFIRM" => return 0,
+                _ => true,
+            },
             _ => may_reveal(found),
         };
         let needs_standby = server.config.min_replicas_to_write() > 0

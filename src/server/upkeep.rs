@@ -19,14 +19,24 @@ const IDLE_TICK_MS: u64 = 100;
 const CLIENTS_PER_TURN: usize = 500;
 /// How long a client without a login may be idle while the server has no room for others.
 const STRANGER_IDLE_MS: u64 = 10_000;
+/// How long a server is out of service before it closes its clients. By then, the others name another master.
+const DISMISS_MS: u64 = 2000;
 
 /// Samples the traffic, balances the workers, and closes idle clients.
 pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Option<Balancer>) {
     let mut ticks = interval(Duration::from_millis(SAMPLE_MS));
     // Rates are computed from the number of samples.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
+    let mut out_of_service_ms = 0;
     for round in 0u64.. {
         ticks.tick().await;
+        let why = server.why_out_of_service();
+        out_of_service_ms = why.map_or(0, |_| out_of_service_ms + SAMPLE_MS);
+        if let Some(why) =
+            why.filter(|_| out_of_service_ms == DISMISS_MS.next_multiple_of(SAMPLE_MS))
+        {
+            dismiss_clients(&server, why);
+        }
         server.wall.set();
         server.stats.sample();
         balancer.iter_mut().for_each(|balancer| balancer.rebalance(&server));
@@ -40,6 +50,16 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Option<Balancer>) 
             close_overdue(&server).await;
         }
     }
+}
+
+/// Closes the connections of all clients, as Sentinel does at a former master. Most clients look for another server only
+/// when they reconnect.
+fn dismiss_clients(server: &Server, why: &str) {
+    tracing::warn!("closing the connections of all clients: {why}");
+    let clients = server.clients.all().into_iter();
+    clients
+        .filter(|it| !it.connection_state.is_coordinator() && !it.is_inner())
+        .for_each(|it| it.kill());
 }
 
 /// Closes clients that have been idle for the `timeout`, or whose output has exceeded the soft limit for too long. If

@@ -35,8 +35,11 @@ impl SlotSet {
 
     /// Adds slots.
     pub fn insert(&mut self, slots: Range<u16>) {
-        for slot in slots {
-            self.0[usize::from(slot / 64)] |= 1 << (slot % 64);
+        let mut slot = slots.start;
+        while slot < slots.end {
+            let count = (slots.end - slot).min(64 - slot % 64);
+            self.0[usize::from(slot / 64)] |= u64::MAX >> (64 - count) << (slot % 64);
+            slot += count;
         }
     }
 
@@ -69,10 +72,16 @@ impl SlotSet {
     /// Returns the slots as runs, in order.
     pub fn runs(&self) -> Vec<Range<u16>> {
         let mut runs: Vec<Range<u16>> = Vec::new();
-        for slot in (0..SLOTS as u16).filter(|&slot| self.has(slot)) {
-            match runs.last_mut() {
-                Some(last) if last.end == slot => last.end += 1,
-                _ => runs.push(slot..slot + 1),
+        for (first, mut word) in (0..SLOTS as u16).step_by(64).zip(self.0) {
+            while word != 0 {
+                let low = word.trailing_zeros();
+                let high = low + (word >> low).trailing_ones();
+                word &= u64::MAX.unbounded_shl(high);
+                let run = first + low as u16..first + high as u16;
+                match runs.last_mut() {
+                    Some(last) if last.end == run.start => last.end = run.end,
+                    _ => runs.push(run),
+                }
             }
         }
         runs

@@ -129,14 +129,31 @@ impl Server {
         until_ms > 0 && now_ms().saturating_sub(until_ms) < ELECTION_MAX_MS && !self.lacks_quorum()
     }
 
+    /// Returns why even the connected clients of this `larder server` should go elsewhere, if so. An election or a takeover
+    /// is no reason, since requests outlast these.
+    pub(crate) fn why_out_of_service(&self) -> Option<&'static str> {
+        let cluster = self
+            .cluster_handle()
+            .filter(|_| self.process.is_server() && !self.process.is_alone())?;
+        if cluster.lacks_quorum.load(Relaxed) {
+            return Some("this server reaches no leader with a majority of the voters");
+        }
+        cluster
+            .is_withdrawn
+            .load(Relaxed)
+            .then_some("this server cannot reach nodes that other servers reach")
+    }
+
     /// Returns why new clients should go elsewhere, if so.
     pub(crate) fn why_unavailable(&self) -> Option<String> {
         let report = self.cluster_handle().map(|cluster| cluster.service_report());
         let problem = report.filter(|report| !report.serving).map(|report| report.problem);
-        problem.or_else(|| match self.phase() {
-            Phase::Loading => Some("this server is loading its keys".to_owned()),
-            Phase::Serving => None,
-            Phase::Draining | Phase::Stopped => Some("this server is stopping".to_owned()),
+        problem.or_else(|| self.why_out_of_service().map(str::to_owned)).or_else(|| {
+            match self.phase() {
+                Phase::Loading => Some("this server is loading its keys".to_owned()),
+                Phase::Serving => None,
+                Phase::Draining | Phase::Stopped => Some("this server is stopping".to_owned()),
+            }
         })
     }
 

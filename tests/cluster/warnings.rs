@@ -173,6 +173,7 @@ fn each_kind_raises_its_alert() {
         ("disk_nearly_full", "LarderDiskNearlyFull"),
         ("disk_failing", "LarderDiskFailing"),
         ("outdated_dump", "LarderOutdatedDump"),
+        ("withdrawn", "LarderServerWithdrawn"),
         ("same_zone", "LarderStandbyInSameZone"),
     ];
     let file = tempfile::NamedTempFile::new().unwrap();

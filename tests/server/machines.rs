@@ -150,6 +150,12 @@ fn the_latest_release_is_replaced_under_writes() {
     for at in 0..3 {
         assert!(servers[at].terminate().success(), "{}", servers[at].stderr());
         servers[at] = site.machine(at + 1, FLAGS).ready();
+        if at == 2 {
+            site.wait_status(1, |status| {
+                status["warnings"].to_string().contains("feature level 3")
+            });
+            site.run(&format!("cluster upgrade {}", site.addr(1))).ok();
+        }
         site.wait_even(&[1, 2, 3]);
         writers.wait_progress();
         for mut conn in servers.iter().map(Server::conn) {
@@ -159,6 +165,10 @@ fn the_latest_release_is_replaced_under_writes() {
         }
     }
     writers.check(&servers[0]);
+    // These links were opened at the previous feature level.
+    let clients = super::failovers::Clients::start(&site, &[1, 2]);
+    servers[2].kill();
+    clients.check(&servers);
 }
 
 /// The steps of docs/upgrade.md.

@@ -184,6 +184,8 @@ pub(super) struct World {
     /// The slot of each key.
     pub(super) slots: Vec<u16>,
     pub(super) ops: Vec<Op>,
+    /// When the authority has got the heartbeats of nodes.
+    pub(super) heartbeats: Vec<u64>,
     step_slots: u16,
     checks_wire: bool,
 }
@@ -227,6 +229,7 @@ impl World {
             trusted: None,
             slots,
             ops: Vec::new(),
+            heartbeats: Vec::new(),
             step_slots,
             checks_wire: seed.is_multiple_of(16),
             config,
@@ -276,6 +279,10 @@ impl World {
         match event {
             Event::Deliver { process, packet } => match packet {
                 Packet::Control(message) if self.processes[process].node.is_none() => {
+                    let is_of_node = matches!(&message, Message::Heartbeat(it, _) if it.role == crate::cluster::Role::Node);
+                    self.heartbeats.extend(
+                        (is_of_node && self.processes[process].host == 0).then_some(self.now),
+                    );
                     self.control(process, message)
                 }
                 Packet::Control(Message::Grant(grant, is_wanted)) => {
@@ -453,11 +460,13 @@ impl World {
     }
 
     pub(super) fn id(&self, host: usize) -> NodeId {
-        NodeId([host as u8; 20])
+        let mut id = [host as u8; 20];
+        id[1] ^= (host >> 8) as u8;
+        NodeId(id)
     }
 
     pub(super) fn host(&self, id: NodeId) -> usize {
-        id.0[0].into()
+        u16::from_le_bytes([id.0[0], id.0[0] ^ id.0[1]]).into()
     }
 
     /// Returns all live processes with an identifier.

@@ -20,6 +20,9 @@ pub(crate) struct Card {
     pub(crate) release: String,
     /// In `larder server`, the address of the coordinator. Otherwise empty.
     pub(crate) machine: String,
+    /// The `zone` of a node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) zone: String,
     /// The ports of a coordinator; 0 for those that it does not have.
     pub(crate) plain_port: u16,
     pub(crate) tls_port: u16,
@@ -86,11 +89,54 @@ pub(crate) struct Register {
     /// Those of servers that have stopped, while other machines have their owners.
     pub(crate) absent: Vec<Card>,
     pub(crate) masters: Masters,
+    /// The coordinators that reach fewer nodes than another one, and so are to get no clients.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) withdrawn: Vec<NodeId>,
+}
+
+/// Where a member runs.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Location {
+    /// The address of its `larder server`, or else its host.
+    pub(crate) machine: String,
+    pub(crate) host: String,
+    /// Empty if it has none.
+    pub(crate) zone: String,
 }
 
 impl Register {
     pub(crate) fn card(&self, id: NodeId) -> Option<&Card> {
         self.cards.iter().find(|(its, _)| *its == id).map(|(_, card)| card)
+    }
+
+    /// Returns where the members run. A coordinator is in the zone of the nodes on its machine.
+    pub(crate) fn locations(&self, status: &Status) -> BTreeMap<NodeId, Location> {
+        let cards: BTreeMap<_, _> = self.cards.iter().map(|(id, card)| (id, card)).collect();
+        let (mut locations, mut zones) = (BTreeMap::new(), BTreeMap::new());
+        for member in &status.members {
+            let host = member.address.rsplit_once(':').map_or("", |(host, _)| host);
+            let (machine, zone) =
+                cards.get(&member.id).map_or(("", ""), |it| (&it.machine, &it.zone));
+            let machine = if machine.is_empty() { host } else { machine };
+            if !zone.is_empty() {
+                zones.insert(machine, zone);
+            }
+            locations.insert(
+                member.id,
+                Location { machine: machine.into(), host: host.into(), zone: zone.into() },
+            );
+        }
+        for location in locations.values_mut().filter(|it| it.zone.is_empty()) {
+            location.zone.extend(zones.get(&*location.machine).copied());
+        }
+        locations
+    }
+
+    /// Takes the number of nodes that each coordinator cannot reach. Those with the lowest number stay in service.
+    pub(crate) fn withdraw(&mut self, unreachable: &BTreeMap<NodeId, u16>) {
+        let fewest = unreachable.values().min();
+        self.withdrawn =
+            unreachable.keys().copied().filter(|id| unreachable.get(id) > fewest).collect();
     }
 
     /// Takes the cards of the members that are known now. `has_surplus`: there are more owners than machines.
@@ -147,6 +193,12 @@ impl Register {
                 is_server,
                 state: state.to_owned(),
                 release: releases.join(", "),
+                zone: members
+                    .iter()
+                    .filter_map(|it| Some(&self.card(it.id)?.zone))
+                    .max()
+                    .cloned()
+                    .unwrap_or_default(),
                 coordinators: (members.len() - nodes.clone().count()) as u16,
                 owners: owners as u16,
                 standbys: nodes.clone().filter(|it| !is_down(it) && !is_owner(it)).count() as u16,
@@ -187,6 +239,18 @@ impl Register {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_coordinator_always_stays_in_service() {
+        let withdrawn = |counts: [u16; 3]| {
+            let mut register = Register::default();
+            register.withdraw(&(1..).map(|it| NodeId([it; 20])).zip(counts).collect());
+            register.withdrawn.iter().map(|id| id.0[0]).collect::<Vec<_>>()
+        };
+        assert_eq!(withdrawn([0, 1, 1]), [2, 3]);
+        assert_eq!(withdrawn([2, 1, 1]), [1]);
+        assert!(withdrawn([1, 1, 1]).is_empty());
+    }
 
     #[test]
     fn names_are_spread_and_move_only_when_their_master_is_gone() {

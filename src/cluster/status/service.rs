@@ -11,7 +11,7 @@
 use super::{MemberState, Status};
 use crate::cluster::ports;
 use crate::cluster::protocol::message::Heartbeat;
-use crate::cluster::rules::{FORGET_MS, PEERS_MAX, SILENT_MS};
+use crate::cluster::rules::{ELECTION_MAX_MS, FORGET_MS, LEASE_MS, PEERS_MAX, SILENT_MS};
 use crate::cluster::table::NodeId;
 use crate::cluster::{Role, STALL_MS};
 use crate::report::ClusterReport;
@@ -143,6 +143,22 @@ impl Service {
     /// Returns whether no authority answers this member's heartbeats with grants.
     pub(crate) fn lacks_authority(&self) -> bool {
         matches!(self.cause, Some(Cause::Unheard | Cause::Silent | Cause::GrantsNothing))
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is_serving
+    }
+
+    /// Returns whether grants have stopped for longer than an election takes.
+    pub(crate) fn has_lost_authority(&self, now_ms: u64) -> bool {
+        self.granted_ms.is_some_and(|granted_ms| now_ms >= granted_ms + LEASE_MS + ELECTION_MAX_MS)
+    }
+
+    /// Returns how many nodes a coordinator cannot reach, once it has served for long enough to know.
+    pub(crate) fn unreachable_nodes(&self, now_ms: u64) -> Option<u16> {
+        let knows =
+            self.is_serving && self.cause.is_none() && now_ms >= self.since_ms + 2 * UNREACHABLE_MS;
+        knows.then_some(self.unreachable.len() as u16)
     }
 
     pub(crate) fn is_authority_heard(&self) -> bool {
@@ -371,8 +387,7 @@ impl Monitor {
             self.sightings.retain(|_, sighting| !is_old(sighting));
         }
         if self.sightings.len() < PEERS_MAX || self.sightings.contains_key(&heartbeat.id) {
-            let lease_end_ms =
-                now_ms.saturating_add(heartbeat.lease_ms.min(crate::cluster::LEASE_MS));
+            let lease_end_ms = now_ms.saturating_add(heartbeat.lease_ms.min(LEASE_MS));
             let sighting = Sighting { heard_ms: now_ms, lease_end_ms, is_connected: true };
             self.sightings.insert(heartbeat.id, sighting);
         }

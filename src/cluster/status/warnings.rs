@@ -62,7 +62,8 @@ impl Warning {
     const DISK_NEARLY_FULL: &str = "disk_nearly_full";
     const DISK_FAILING: &str = "disk_failing";
     const OUTDATED_DUMP: &str = "outdated_dump";
-    pub(crate) const KINDS: [&str; 13] = [
+    const WITHDRAWN: &str = "withdrawn";
+    pub(crate) const KINDS: [&str; 14] = [
         Self::VOTER_DOWN,
         Self::WRONG_JOIN,
         Self::MIXED_POLICIES,
@@ -76,10 +77,20 @@ impl Warning {
         Self::DISK_NEARLY_FULL,
         Self::DISK_FAILING,
         Self::OUTDATED_DUMP,
+        Self::WITHDRAWN,
     ];
 
     pub(crate) fn new(kind: &str, text: String) -> Self {
         Warning { kind: kind.to_owned(), text }
+    }
+
+    /// Warns of the coordinators at these addresses, if there are any.
+    pub(crate) fn of_withdrawn(addresses: Vec<&str>) -> Option<Self> {
+        let text = format!(
+            "clients are sent away from {}, which cannot reach all nodes: check the network between the machines",
+            addresses.join(", ")
+        );
+        (!addresses.is_empty()).then(|| Warning::new(Self::WITHDRAWN, text))
     }
 
     /// Warns if nodes, given by address and policy, differ.

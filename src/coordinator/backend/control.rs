@@ -37,6 +37,8 @@ const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(1000);
 /// Heartbeats within the time that a node may be silent.
 const HEARTBEATS: u32 = 8;
+/// With more nodes than this, half as many are sent if a lease that ends by a hiccup fails no request.
+const FEW_NODES: usize = 8;
 /// Heartbeats within the timeout of a handshake that is not answered, which tell whether the node is busy.
 const PROBES: u32 = 4;
 /// The shortest time that a node may be silent. Less would be too short for a heartbeat.
@@ -330,6 +332,15 @@ impl Control {
         patience.max(PATIENCE_MIN)
     }
 
+    /// Returns how many heartbeats are sent in that time.
+    fn heartbeats(&self) -> u32 {
+        let are_many = self
+            .server
+            .cluster_handle()
+            .is_some_and(|it| it.routes.borrow().nodes().len() > FEW_NODES);
+        if are_many && self.server.hides_failovers() { HEARTBEATS / 2 } else { HEARTBEATS }
+    }
+
     /// Returns whether no link needs it any more.
     fn is_abandoned(self: &Arc<Self>) -> bool {
         Arc::strong_count(self) == 1
@@ -488,7 +499,7 @@ impl Control {
             if self.is_up() {
                 tokio::select! {
                     // So an idle coordinator wakes up once for the heartbeats to all nodes.
-                    () = sleep_to_multiple(self.patience() / HEARTBEATS) => {}
+                    () = sleep_to_multiple(self.patience() / self.heartbeats()) => {}
                     () = self.nudge.notified() => {}
                 }
             } else {

@@ -74,8 +74,6 @@ pub(crate) struct Wire {
     /// Receives the node's invalidation messages.
     pub(crate) tracker: Option<Rc<Tracker>>,
     withholding: Withholding,
-    /// False on a link for reads, which has no completion records. A confirmation would wait for the standby.
-    has_writes: bool,
 }
 
 impl Wire {
@@ -84,10 +82,8 @@ impl Wire {
         server: Arc<Server>,
         stats: Arc<WorkerStats>,
         tracker: Option<Rc<Tracker>>,
-        has_writes: bool,
     ) -> Self {
         Wire {
-            has_writes,
             server,
             stats,
             queue: RefCell::default(),
@@ -230,7 +226,7 @@ impl Carrier<'_> {
                     if let Err(reason) = self.deliver() {
                         return Poll::Ready(Ended::Lost(reason));
                     }
-                    let confirms = self.wire.has_writes && !self.wire.is_retired.get();
+                    let confirms = !self.wire.is_retired.get();
                     self.wire.queue.borrow_mut().release(read, confirms);
                     taken += read;
                     if taken >= BYTES_PER_TURN {

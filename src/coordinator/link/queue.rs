@@ -413,6 +413,12 @@ impl<T: Receiver> Queue<T> {
             return (failed, std::mem::take(&mut self.in_flight));
         };
         self.out.discard((first.begin - sent) as usize);
+        // The next connection has a registration of its own ahead of this one, which the node then refuses.
+        for request in
+            self.in_flight.iter_mut().filter(|it| matches!(it.expected, Expected::Registered))
+        {
+            request.expected = Expected::Nothing;
+        }
         // A new connection starts in database 0.
         self.select_before(0);
         (failed, VecDeque::new())
@@ -485,6 +491,18 @@ mod tests {
         let (failed, rest) = queue.fail(true);
         assert_eq!((failed.len(), rest.len()), (5, 1));
         assert!(queue.out.is_empty() && queue.in_flight.is_empty() && queue.db.is_none());
+    }
+
+    #[test]
+    fn only_the_registration_of_the_current_connection_counts() {
+        let mut queue = Queue::default();
+        push(&mut queue, 0, b"write");
+        queue.register();
+        queue.fail(false);
+        queue.register();
+        let registrations =
+            queue.in_flight.iter().rposition(|it| matches!(it.expected, Expected::Registered));
+        assert_eq!(registrations, Some(0));
     }
 
     #[test]

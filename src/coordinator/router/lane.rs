@@ -165,6 +165,20 @@ impl Line {
         }
     }
 
+    /// Waits until a standby has taken over from the node, which may be cut off from the voters but not from here.
+    async fn deposed(&self) {
+        loop {
+            let table = self.router.routes().shared_table();
+            if table
+                .position(self.member)
+                .is_some_and(|at| table.node(at).id != self.control.id && table.has_failed_over(at))
+            {
+                return;
+            }
+            self.router.table_changed().await;
+        }
+    }
+
     /// Returns the reply to the EXEC that a broken connection has left unanswered. If that has not run, it must not run
     /// any more, since no node watches its keys.
     async fn recover_exec(&self, connection: &Connection<'_>) -> Option<Bytes> {
@@ -221,6 +235,7 @@ impl Line {
                 let announced = tokio::select! {
                     announced = connection.exchange(&request, 1, u64::MAX) => announced.is_ok(),
                     _ = control.given_up(backend.term) => false,
+                    () = self.deposed() => false,
                 };
                 if !announced {
                     return has_client;
@@ -272,6 +287,7 @@ impl Line {
                 connection.exchange(&requests, count, reply_max).await
             } => exchanged,
                             reason = control.given_up(backend.term) => Err(anyhow!("{reason}")),
+                () = self.deposed() => Err(anyhow!("was replaced by its standby")),
                             // The client has disconnected, so the connection can be closed.
                             () = answer.closed() => return true,
                         };
@@ -289,6 +305,7 @@ impl Line {
                     tokio::select! {
                         biased;
                         _ = control.given_up(backend.term) => {}
+                        () = self.deposed() => {}
                         () = again => {}
                     }
                     let text = format!("the node {} {error}", control.addr);

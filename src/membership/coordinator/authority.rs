@@ -11,7 +11,7 @@ use crate::cluster::metadata::Metadata;
 use crate::cluster::{
     Authority, AuthorityAction, ClusterHandle, ClusterTable, Decider, Epoch, FileAuthority, Grant,
     HEARTBEAT_MS, MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, TableAuthority,
-    now_ms,
+    VoterId, now_ms,
 };
 use crate::config::Setting;
 use crate::membership::network::connections::{Channel, Connections};
@@ -47,6 +47,10 @@ pub(super) struct AuthorityState {
     /// The owners of those that are logged.
     logged_waits: Vec<NodeId>,
     began_ms: u64,
+    /// When the register last changed.
+    pub(super) register_ms: u64,
+    /// The voters that are down, and since when.
+    pub(super) missed_voters: BTreeMap<VoterId, u64>,
     /// When to check the spread of the owners next.
     pub(super) spread_ms: u64,
     /// The channels for the answers to pending heartbeats.
@@ -118,6 +122,8 @@ impl AuthorityState {
             waits: BTreeMap::new(),
             logged_waits: Vec::new(),
             began_ms: now_ms,
+            register_ms: now_ms,
+            missed_voters: BTreeMap::new(),
             spread_ms: now_ms,
             channels: BTreeMap::new(),
             writing: None,

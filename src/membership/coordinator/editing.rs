@@ -2,6 +2,7 @@
 //! holds on all members.
 
 use super::Driver;
+use crate::cluster::LEASE_MS;
 use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
 use crate::cluster::migration::colocation::Stage;
 use crate::cluster::migration::colocation::planner::{Plan, Planner, Reason, Setback, Situation};
@@ -18,6 +19,8 @@ use crate::membership::wire::{Offer, Request};
 use crate::state::Atomicity;
 use std::collections::VecDeque;
 
+/// Interval at which the grants of a large cluster repeat the register.
+const REGISTER_EVERY_MS: u64 = 10_000;
 /// The metadata at the authority.
 #[derive(Default)]
 pub(super) struct Editor {
@@ -115,7 +118,13 @@ impl<N: Connections> Driver<N> {
         } else {
             Vec::new()
         };
-        let is_told = grant.lease_ms == 0 && id != self.cluster.id;
+        // In a large cluster, the register would be half of each grant. It is repeated for those who have missed a change.
+        let is_due = !self.network.is_large()
+            || now_ms().saturating_sub(decides.register_ms) % REGISTER_EVERY_MS < LEASE_MS
+            || stamp.level < 3
+            || held != stamp
+            || grant.update.is_some();
+        let is_told = grant.lease_ms == 0 && id != self.cluster.id && is_due;
         let register = is_told.then(|| Register::clone(&self.cluster.register.lock()));
         Offer {
             stamp,
@@ -169,7 +178,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn take_offer(&mut self, from: NodeId, grant: &Grant, offer: &Offer) -> bool {
         self.cluster.level_advice.lock().clone_from(&offer.advice);
         self.cluster.waits.lock().clone_from(&offer.waits);
-        if from != self.cluster.id {
+        if from != self.cluster.id && (offer.register.is_some() || offer.stamp.level < 3) {
             // An authority of an earlier release chooses no masters.
             self.follow_register(offer.register.as_ref().unwrap_or(&Register::default()));
         }

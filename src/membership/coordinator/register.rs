@@ -8,6 +8,7 @@ use crate::command::announce_masters;
 use crate::config::Setting;
 use crate::membership::network::connections::Connections;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Members that fall silent together have all been silent for this long when the first one counts as down.
 const RECENT_MS: u64 = 2 * HEARTBEAT_MS;
@@ -32,8 +33,14 @@ impl<N: Connections> Driver<N> {
         let mut register = Register::clone(&known);
         register.set_cards(cards, authority.has_surplus_owners());
         let coordinators: Vec<_> = up.filter(|it| it.role == Role::Coordinator).collect();
+        let staying = || coordinators.iter().filter(|it| !it.leaving);
+        let unreachable = |id| match id == own {
+            true => self.monitor.service().unreachable_nodes(now),
+            false => self.network.holding(id)?.unreachable,
+        };
+        register.withdraw(&staying().filter_map(|it| Some((it.id, unreachable(it.id)?))).collect());
         // One of an earlier release names itself, and so cannot be the master of all.
-        let able = coordinators.iter().filter(|it| !it.leaving).filter_map(|it| {
+        let able = staying().filter(|it| !register.withdrawn.contains(&it.id)).filter_map(|it| {
             Some(Endpoint { id: it.id, address: it.address.clone(), card: card(it.id)?.clone() })
         });
         let names = self.server.config.text_of(Setting::SentinelMasterName);
@@ -64,6 +71,9 @@ impl<N: Connections> Driver<N> {
                 self.network.ask(owner, Request::Failover);
             }
         }
+        if register != *known {
+            decides.register_ms = now;
+        }
         self.follow_register(&register);
     }
 
@@ -80,6 +90,7 @@ impl<N: Connections> Driver<N> {
         let known = self.cluster.register.lock().clone();
         if *known != *register {
             *self.cluster.register.lock() = Arc::new(register.clone());
+            self.cluster.is_withdrawn.store(register.withdrawn.contains(&self.cluster.id), Relaxed);
             announce_masters(&self.server, &known.masters, &register.masters);
         }
     }

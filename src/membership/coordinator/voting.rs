@@ -7,11 +7,13 @@ use super::super::wire::{Answer, Frame, Origin, Request};
 use super::Driver;
 use super::authority::AuthorityState;
 use super::editing::Editor;
+use crate::cluster::spreading::better_voters;
 use crate::cluster::{
     Authority, Candidate, ClusterTable, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId,
     RaftMember, SILENT_MS, STEP_SLOTS, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
-    VotersChange, keep_votes, next_change, now_ms, outage,
+    VotersChange, keep_votes, next_change_with, now_ms, outage,
 };
+use crate::config::Setting;
 use crate::membership::network::connections::{Channel, Connections};
 use crate::membership::raft::{Event, Group, Leader, VoterAddress};
 
@@ -21,6 +23,8 @@ const CHECK_INTERVAL_MS: u64 = IDLE_TICK_MS;
 const FOUND_AGAIN_MS: u64 = 10_000;
 /// A single voter that has started less than this time ago waits for older leases to expire, like a single authority.
 const STARTING_MS: u64 = 5000;
+/// A voter is replaced after this many times `cluster-node-timeout`: by default two minutes, which a reboot takes.
+const DEAD_AFTER_TIMEOUTS: u64 = 8;
 /// If another group decides for this long, that is reported.
 const OTHERS_MS: u64 = 3000;
 
@@ -302,6 +306,23 @@ impl<N: Connections> Driver<N> {
         decides.unwritable = None;
     }
 
+    /// Returns a voter that this leader has missed for so long that it is to be replaced.
+    fn dead_voter(
+        &mut self,
+        now: u64,
+        raft_members: &[RaftMember],
+        candidates: &[Candidate],
+    ) -> Option<VoterId> {
+        let missed = &mut self.decides.as_mut()?.missed_voters;
+        let down = raft_members
+            .iter()
+            .filter(|it| it.is_voter && !candidates.iter().any(|one| one.id == it.id && one.is_up));
+        *missed = down.map(|it| (it.id, missed.get(&it.id).copied().unwrap_or(now))).collect();
+        let timeout_ms = self.server.config.number_of(Setting::ClusterNodeTimeout);
+        let allowed_ms = timeout_ms.max(SILENT_MS).saturating_mul(DEAD_AFTER_TIMEOUTS);
+        missed.iter().find(|&(_, since_ms)| now - since_ms >= allowed_ms).map(|(&id, _)| id)
+    }
+
     /// Starts the next change of the voters, if one is needed.
     fn check_voters(&mut self, now: u64) {
         if now >= self.pending_orders.until_ms {
@@ -314,9 +335,16 @@ impl<N: Connections> Driver<N> {
         if self.server.process.has_log_or_standby() {
             keep_votes(&raft_members, &mut candidates);
         }
+        let dead = self.dead_voter(now, &raft_members, &candidates);
         let Some(group) = &mut self.group else { return };
         let own = group.voter().id;
-        let wanted = next_change(own, &raft_members, &candidates, &self.pending_orders);
+        let wanted =
+            next_change_with(own, &raft_members, &candidates, &self.pending_orders, || {
+                let (view, register) =
+                    (self.cluster.cluster_view(), self.cluster.register.lock().clone());
+                let status = view.status.as_ref().filter(|_| self.server.metadata.level() >= 3)?;
+                better_voters(own, &raft_members, &candidates, &register.locations(status), dead)
+            });
         let Some(change) = group.unfinished().or(wanted) else {
             return self.pending_orders.forget_done(&raft_members, &candidates);
         };

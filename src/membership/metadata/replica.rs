@@ -135,6 +135,10 @@ impl Replica {
             can_save,
             vote: self.vote(),
             survey,
+            unreachable: self
+                .server
+                .cluster_handle()
+                .and_then(|it| it.service.borrow().unreachable_nodes(now)),
         }
     }
 

@@ -7,7 +7,7 @@ use libp2p::request_response::ResponseChannel;
 
 /// The destination of the answer to a request.
 pub(crate) enum Channel {
-    Member(ResponseChannel<SentAnswer>),
+    Member(NodeId, ResponseChannel<SentAnswer>),
     #[cfg(test)]
     Simulated(crate::membership::simulation::Back),
 }
@@ -91,6 +91,19 @@ pub(crate) trait Connections {
 
     /// Returns what it has said about its process.
     fn card(&self, id: NodeId) -> Option<&Card>;
+
+    /// Returns the IP address at the other end of its connection.
+    fn host(&self, _id: NodeId) -> Option<&str> {
+        None
+    }
+
+    /// Returns whether there are so many coordinators that messages to all of them are costly.
+    fn is_large(&self) -> bool {
+        false
+    }
+
+    /// Says whether this coordinator can do without most heartbeats.
+    fn set_observer(&mut self, _is_observer: bool) {}
 
     /// Returns whether there is a connection to a member.
     fn reaches(&self, id: NodeId) -> bool;

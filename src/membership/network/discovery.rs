@@ -11,7 +11,7 @@ use crate::membership::settings::Kind;
 use crate::net::names;
 use libp2p::{Multiaddr, PeerId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
@@ -164,10 +164,18 @@ impl Discovery {
         });
     }
 
-    /// Waits for a name to be resolved. Returns its addresses.
-    pub(crate) async fn resolved(&mut self) -> Vec<SocketAddr> {
+    /// Waits for a name to be resolved. Returns its addresses. `own` is the address on which this member listens.
+    pub(crate) async fn resolved(&mut self, own: IpAddr) -> Vec<SocketAddr> {
         match self.results.1.recv().await {
-            Some((index, found)) => {
+            Some((index, mut found)) => {
+                // Debian maps the machine's own name to 127.0.1.1, where a member on another address does not listen.
+                if let Ok(addresses) = &mut found
+                    && !(own.is_loopback() || own.is_unspecified())
+                    && let Some(port) =
+                        addresses.iter().find(|it| it.ip().is_loopback()).map(SocketAddr::port)
+                {
+                    addresses.push(SocketAddr::new(own, port));
+                }
                 self.seeds[index].resolved(&found);
                 found.unwrap_or_default()
             }
@@ -231,6 +239,16 @@ impl Discovery {
     fn retry_soon(&mut self) {
         self.pause = PAUSE_MIN;
         self.next = self.next.min(Instant::now() + PAUSE_MIN.mul_f64(fastrand::f64()));
+    }
+
+    /// Returns the addresses of a member, if that is a coordinator.
+    pub(super) fn addresses_of(&self, peer: &PeerId) -> Option<&[SocketAddr]> {
+        Some(&self.coordinators.get(peer)?.addresses)
+    }
+
+    /// Returns how many coordinators are connected, or were lately.
+    pub(super) fn coordinator_count(&self) -> usize {
+        self.coordinators.len()
     }
 
     /// Returns the addresses of all known coordinators.

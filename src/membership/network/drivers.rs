@@ -4,6 +4,7 @@ use super::super::settings::Kind;
 use super::super::wire::{Answer, Holding, Request, SentAnswer, SentRequest};
 use super::affiliation::Affiliation;
 use super::connections::{Channel, Connections, Event, Occupant};
+use super::pacing::{COORDINATORS_MIN, Summary};
 use super::{Contact, EVICTIONS_EVERY, Network};
 use crate::cluster::status::machines::Card;
 use crate::cluster::{ClusterId, JoinFailure, NegotiatedVersions, NodeId, Profile};
@@ -75,6 +76,23 @@ impl Connections for Network {
         self.contacts.get(&id)?.holding.clone()
     }
 
+    fn is_large(&self) -> bool {
+        self.is_server() && self.discovery.coordinator_count() >= COORDINATORS_MIN
+    }
+
+    fn host(&self, id: NodeId) -> Option<&str> {
+        Some(&self.contacts.get(&id)?.host)
+    }
+
+    fn set_observer(&mut self, is_observer: bool) {
+        let is_observer = is_observer && (self.is_observer || self.is_large());
+        if std::mem::replace(&mut self.is_observer, is_observer) && !is_observer {
+            for id in self.contacts.keys().copied().collect::<Vec<_>>() {
+                self.ask(id, Request::News(0));
+            }
+        }
+    }
+
     fn reaches(&self, id: NodeId) -> bool {
         self.contacts.contains_key(&id)
     }
@@ -96,6 +114,7 @@ impl Connections for Network {
                 cluster: self.affiliation.cluster(),
                 profile,
                 holding,
+                coordinators: card.as_ref().map(|_| self.count_coordinators()),
                 card,
                 request,
             };
@@ -105,16 +124,40 @@ impl Connections for Network {
 
     fn ask_coordinators(&mut self, request: &Request) {
         self.disconnect_silent();
+        let is_voter = self.kind.coordinates() && !self.is_observer;
+        let summary = match request {
+            Request::Heartbeat(heartbeat) if self.is_large() => {
+                Some(Summary::of(heartbeat, self.profile.as_ref(), self.awaited_epoch))
+            }
+            _ => None,
+        };
         for id in self.coordinators() {
-            self.ask(id, request.clone());
+            if summary
+                .zip(self.contacts.get_mut(&id))
+                .is_none_or(|(summary, to)| to.pace.is_due(summary, is_voter))
+            {
+                self.ask(id, request.clone());
+            }
         }
     }
 
     fn answer(&mut self, channel: Channel, answer: Answer) {
         match channel {
             // The sender may be gone, and will notice that itself.
-            Channel::Member(channel) => {
-                let sent = SentAnswer { cluster: self.affiliation.cluster(), answer };
+            Channel::Member(id, channel) => {
+                let is_own = self
+                    .card(id)
+                    .zip(self.card.as_ref())
+                    .is_some_and(|(its, own)| its.machine == own.machine);
+                let is_observer = self.is_observer && !is_own;
+                let refers = is_own || matches!(answer, Answer::Grant(..));
+                let referrals = if refers { self.referrals_for(id) } else { Vec::new() };
+                let sent = SentAnswer {
+                    cluster: self.affiliation.cluster(),
+                    answer,
+                    is_observer,
+                    referrals,
+                };
                 drop(self.swarm.behaviour_mut().rpc.send_response(channel, sent));
             }
             #[cfg(test)]
@@ -124,6 +167,8 @@ impl Connections for Network {
 
     async fn next(&mut self) -> Event {
         loop {
+            self.dial_queued();
+            self.end_bootstrap();
             self.provide();
             self.log_warnings();
             let pause = self.discovery.pause();
@@ -135,7 +180,7 @@ impl Connections for Network {
                     }
                 }
                 Some((id, refuses)) = self.probes.next() => return Event::Probed(id, refuses),
-                found = self.discovery.resolved() => self.dial_all(found),
+                found = self.discovery.resolved(self.ip) => self.dial_all(found),
                 () = tokio::time::sleep(pause) => self.discover(),
                 () = tokio::time::sleep_until(alone_at.into()) => {}
             }

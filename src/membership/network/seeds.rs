@@ -84,7 +84,10 @@ impl Seed {
     pub(super) fn is_own(&self) -> bool {
         let is_own =
             |outcome: &Option<Outcome>| *outcome == Some(Outcome::Failed(Failure::Oneself));
-        !self.addresses.is_empty() && self.addresses.values().all(is_own)
+        let mut others = self.addresses.iter().filter(|(_, outcome)| !is_own(outcome));
+        self.addresses.values().any(is_own)
+            && others
+                .all(|(at, outcome)| at.ip().is_loopback() && *outcome == Some(Outcome::Refused))
     }
 
     /// Returns why it leads to no member. The fingerprint is that of this member's key.

@@ -1,6 +1,8 @@
 //! Adapts a [`Stream`] to the I/O traits of `futures`, which libp2p uses, and sets the port from which members dial.
 
+use super::address::{multiaddr, socket_addr};
 use crate::net::Stream;
+use crate::net::interfaces::{is_own, source};
 use libp2p::core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
 use libp2p::futures::{AsyncRead, AsyncWrite};
 use libp2p::{Multiaddr, Transport};
@@ -58,7 +60,11 @@ impl AsyncWrite for Socket {
 
 /// A transport that dials from a new port each time. By default, libp2p dials from the port on which it listens: a
 /// member that dialled another one with the same port at another address of this machine was connected to itself.
-pub(crate) struct NewPorts<T>(pub(crate) T);
+pub(crate) struct NewPorts<T> {
+    pub(crate) inner: T,
+    /// It listens on `0.0.0.0` or `::`.
+    pub(crate) is_on_all_addresses: bool,
+}
 
 impl<T: Transport + Unpin> Transport for NewPorts<T> {
     type Output = T::Output;
@@ -71,11 +77,11 @@ impl<T: Transport + Unpin> Transport for NewPorts<T> {
         id: ListenerId,
         addr: Multiaddr,
     ) -> Result<(), TransportError<Self::Error>> {
-        self.0.listen_on(id, addr)
+        self.inner.listen_on(id, addr)
     }
 
     fn remove_listener(&mut self, id: ListenerId) -> bool {
-        self.0.remove_listener(id)
+        self.inner.remove_listener(id)
     }
 
     fn dial(
@@ -83,13 +89,22 @@ impl<T: Transport + Unpin> Transport for NewPorts<T> {
         addr: Multiaddr,
         opts: DialOpts,
     ) -> Result<Self::Dial, TransportError<Self::Error>> {
-        self.0.dial(addr, DialOpts { port_use: PortUse::New, ..opts })
+        self.inner.dial(addr, DialOpts { port_use: PortUse::New, ..opts })
     }
 
     fn poll(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, Self::Error>> {
-        Pin::new(&mut self.0).poll(cx)
+        let mut event = std::task::ready!(Pin::new(&mut self.inner).poll(cx));
+        // Of a point-to-point interface, as in a VPN, libp2p takes the peer's address for its own, and never dials that.
+        if let TransportEvent::NewAddress { listen_addr, .. } = &mut event
+            && self.is_on_all_addresses
+            && let Some(peer) = socket_addr(listen_addr).filter(|addr| !is_own(addr))
+            && let Some(own) = source(&peer)
+        {
+            *listen_addr = multiaddr((own.ip(), peer.port()).into());
+        }
+        Poll::Ready(event)
     }
 }

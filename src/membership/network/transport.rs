@@ -30,6 +30,8 @@ const IDENTIFY: &str = "/larder/1";
 const RPC: &str = "/larder/talk/";
 /// Lifetime of a coordinator's announcement in the DHT.
 const PROVIDED_FOR: Duration = Duration::from_secs(30);
+/// How many members keep each announcement. A lookup asks all of them, so the default of 20 is costly.
+const REPLICATION: NonZeroUsize = NonZeroUsize::new(5).unwrap();
 /// An unused connection is closed after this time. Heartbeats keep those to coordinators open.
 const IDLE: Duration = Duration::from_secs(20);
 /// Timeout for an answer. Later ones are useless.
@@ -68,7 +70,10 @@ pub(super) fn swarm(
         .with_tokio()
         .with_other_transport(|pair| {
             let noise = noise::Config::new(pair).map_err(Box::new)?;
-            let tcp = NewPorts(tcp::tokio::Transport::new(tcp::Config::default().nodelay(true)));
+            let tcp = NewPorts {
+                inner: tcp::tokio::Transport::new(tcp::Config::default().nodelay(true)),
+                is_on_all_addresses: settings.control.ip().is_unspecified(),
+            };
             let tcp = tcp.map(|socket, _| Socket(Stream::Tcp(socket.0)));
             let guarded =
                 InProcess::default().or_transport(tcp).and_then(move |socket, end| async move {
@@ -121,6 +126,7 @@ fn behaviour(pair: &Keypair, kind: Kind) -> Behaviour {
     let mut config = kad::Config::new(StreamProtocol::new(KAD));
     config.set_provider_record_ttl(Some(PROVIDED_FOR));
     config.set_provider_publication_interval(None);
+    config.set_replication_factor(REPLICATION);
     config.set_query_timeout(LOOKUP_TIMEOUT);
     let store = kad::store::MemoryStoreConfig {
         max_provided_keys: 16,

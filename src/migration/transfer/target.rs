@@ -38,7 +38,7 @@ const BATCHES_IN_FLIGHT: usize = 4;
 pub(crate) const REPLY_MAX: Duration = Duration::from_secs(5);
 /// ... plus a second for this many bytes.
 const BYTES_A_SECOND: u64 = 10 << 20;
-/// Interval between queries whether the next owner is ready.
+/// Interval between queries whether the next owner is ready. It grows, since that node may be overloaded.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// Maximum time until it is. It may have to remove millions of older keys first.
 const READY_MAX: Duration = Duration::from_secs(10);
@@ -129,7 +129,9 @@ impl Target {
             let must_wait = ["-TRYAGAIN", "-BUSY"].iter().any(|code| reply.starts_with(code));
             match &*reply {
                 "+OK" => return Ok(true),
-                _ if must_wait && start.elapsed() < READY_MAX => sleep(ASK_AGAIN).await,
+                _ if must_wait && start.elapsed() < READY_MAX => {
+                    sleep(ASK_AGAIN.max(start.elapsed() / 8)).await
+                }
                 text if ErrorCode::of_reply(&text).is_some_and(ErrorCode::is_unknown) => {
                     return Ok(false);
                 }
@@ -407,7 +409,7 @@ impl Target {
                 .and_then(|it| it.parse().ok())
                 .with_context(|| format!("it replied {reply}"))?;
             if self.epoch < admission {
-                sleep(ASK_AGAIN).await;
+                sleep(ASK_AGAIN.max(start.elapsed() / 8)).await;
             }
         }
         Ok(())

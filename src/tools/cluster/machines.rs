@@ -10,6 +10,7 @@ use crate::client::human::thousands;
 use crate::client::paint::{Line, Style, harmless};
 use crate::client::progress::Progress;
 use crate::client::table::{Kind, Table};
+use crate::cluster::status::Tolerance;
 use crate::cluster::{Description, Machine};
 use crate::logging::print_line;
 use crate::resp::ErrorCode;
@@ -34,14 +35,26 @@ pub(crate) fn lines(machines: &[Machine], width: usize) -> Vec<Line> {
         ("slots", Kind::Number),
     ]);
     for it in machines {
-        let [address, state, release] =
-            [&it.address, &it.state, &it.release].map(|it| harmless(it));
+        let name = if it.zone.is_empty() {
+            it.address.clone()
+        } else {
+            format!("{} ({})", it.address, it.zone)
+        };
+        let [address, state, release] = [&name, &it.state, &it.release].map(|it| harmless(it));
         let [coordinators, owners, standbys, slots] =
             [it.coordinators, it.owners, it.standbys, it.slots].map(|it| thousands(it.into()));
         let style = if it.state == "up" { Style::Plain } else { Style::Bad };
         table.add(style, [address, state, release, coordinators, owners, standbys, slots]);
     }
     table.lines(width)
+}
+
+/// Returns the sentence about the failures that the cluster would outlast.
+pub(crate) fn tolerance(Tolerance { machines, zones, reason }: &Tolerance) -> String {
+    let counted = |count: u16, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let zones = zones.map(|count| format!(", {}", counted(count, "zone"))).unwrap_or_default();
+    let reason = if reason.is_empty() { String::new() } else { format!(" ({})", harmless(reason)) };
+    format!("May fail now: {}{zones}{reason}", counted(*machines, "machine"))
 }
 
 /// Returns the server that a user means, by the address of its coordinator or by its host.

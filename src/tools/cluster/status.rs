@@ -149,6 +149,9 @@ fn lines(overview: &Description, nodes: &[NodeReport], width: usize) -> Vec<Line
     lines.push(Line::default());
     if !machines.is_empty() {
         lines.extend(super::machines::lines(machines, width));
+        if let Some(may_fail) = overview.may_fail.as_ref().filter(|_| machines.len() > 1) {
+            lines.extend(paint::wrap(Style::Plain, &super::machines::tolerance(may_fail), width));
+        }
         lines.push(Line::default());
     }
     lines.extend(members(status, nodes, standbys).lines(width));

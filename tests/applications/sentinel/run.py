@@ -122,7 +122,9 @@ def main(stack):
     flags = tls_flags() if PORT == TLS else ""
     servers = {host: start(stack, host, flags) for host in HOSTS}
     wait_for(lambda: all(knows(host, COORDINATORS) and sees_three_voters(host) for host in COORDINATORS))
-    assert connect(STRAY).execute_command("SENTINEL GET-MASTER-ADDR-BY-NAME", "mymaster") is None
+    with contextlib.suppress(redis.exceptions.MasterDownError):
+        named = connect(STRAY).execute_command("SENTINEL GET-MASTER-ADDR-BY-NAME", "mymaster")
+        sys.exit(f"a coordinator that does not serve replies {named}")
     client = start_client(stack)
     first = write(client, range(1, 50))
     servers[first].kill()

@@ -1,0 +1,273 @@
+//! A machine fails, and the clients of the others notice only a pause. Each client has keys of its own, so it knows every
+//! reply: an error, a lost write and a repeated one all fail the test.
+//!
+//! `LARDER_HISTORY_SECONDS=600 tests/run server::failovers` repeats the faults for that long.
+
+use super::*;
+use crate::cluster::load::{Stop, seed_and_seconds};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+/// So many keys of a client are almost certainly on all machines.
+const KEYS: i64 = 12;
+
+/// A step of a client, which gets one of its keys and the number of this step for that key, from 1 on.
+type Step = fn(&mut [Conn; 2], &str, i64);
+
+const STEPS: [Step; 12] = [
+    |[conn, _], key, n| assert_eq!(conn.cmd(&format!("INCR {key}")).int(), n),
+    |[conn, _], key, _| assert_eq!(conn.cmd(&format!("EXISTS {key} {key}a {key}b")).int(), 0),
+    pipeline,
+    |[conn, _], key, n| {
+        assert_eq!(script(conn, "return redis.call('incr', KEYS[1])", key).int(), n)
+    },
+    |[conn, _], key, n| {
+        let across = "return redis.call('incr', KEYS[1]) + redis.call('incr', KEYS[1] .. 'b')";
+        assert_eq!(script(conn, across, key).int(), 2 * n);
+    },
+    |[conn, _], key, n| assert_eq!(exec(conn, key, &format!("{{{key}}}b")), pair(n)),
+    |[conn, _], key, n| assert_eq!(exec(conn, key, &format!("b{key}")), pair(n)),
+    watch,
+    queue,
+    stream,
+    |[conn, _], key, n| {
+        assert_eq!(conn.cmd("CLIENT TRACKING ON"), ok());
+        assert_eq!(conn.cmd(&format!("INCR {key}")).int(), n);
+        assert_eq!(conn.cmd(&format!("GET {key}")).text(), n.to_string());
+    },
+    |[conn, _], key, n| {
+        let value = |n: i64| vec![n as u8; 40_000];
+        let old = conn.args(&[b"SET", key.as_bytes(), &value(n), b"GET"]);
+        assert!(
+            old == if n == 1 { Value::Null } else { Value::Bulk(value(n - 1)) },
+            "{:.99}",
+            old.text()
+        );
+        assert_eq!(conn.cmd("PING").text(), "PONG");
+    },
+];
+
+fn script(conn: &mut Conn, text: &str, key: &str) -> Value {
+    conn.args(&[b"EVAL", text.as_bytes(), b"1", key.as_bytes()])
+}
+
+fn pair(n: i64) -> Value {
+    Value::Array(vec![Value::Int(n); 2])
+}
+
+fn exec(conn: &mut Conn, one: &str, other: &str) -> Value {
+    conn.send_all(&["MULTI", &format!("INCR {one}"), &format!("INCR {other}"), "EXEC"]);
+    assert_eq!([(); 3].map(|()| conn.read().text()), ["OK", "QUEUED", "QUEUED"]);
+    conn.read()
+}
+
+fn pipeline([conn, _]: &mut [Conn; 2], key: &str, n: i64) {
+    let lines =
+        |db| format!("SELECT {db}\r\nINCR {key}{db}\r\nINCR {key}{db}\r\nGET {key}{db}\r\n");
+    conn.send_raw((0..6).map(lines).collect::<String>().as_bytes());
+    for _ in 0..6 {
+        let expected = [
+            ok(),
+            Value::Int(2 * n - 1),
+            Value::Int(2 * n),
+            Value::Bulk((2 * n).to_string().into()),
+        ];
+        assert_eq!([(); 4].map(|()| conn.read()), expected);
+    }
+}
+
+fn watch([conn, _]: &mut [Conn; 2], key: &str, n: i64) {
+    loop {
+        assert_eq!(conn.cmd(&format!("WATCH {key}")), ok());
+        match exec(conn, key, &format!("{{{key}}}b")) {
+            Value::NullArray => {}
+            reply => return assert_eq!(reply, pair(n)),
+        }
+    }
+}
+
+fn queue([consumer, producer]: &mut [Conn; 2], key: &str, n: i64) {
+    let second = if n % 2 == 0 { format!("b{key}") } else { String::new() };
+    consumer.send(&format!("BLPOP {key} {second} 0"));
+    std::thread::sleep(Duration::from_millis(n as u64 % 3));
+    assert_eq!(producer.cmd(&format!("RPUSH {key} {n}")).int(), 1);
+    assert_eq!(consumer.read().items()[1].text(), n.to_string());
+}
+
+fn stream([consumer, producer]: &mut [Conn; 2], key: &str, n: i64) {
+    if n == 1 {
+        assert_eq!(producer.cmd(&format!("XGROUP CREATE {key} g 0 MKSTREAM")), ok());
+    }
+    consumer.send(&format!("XREADGROUP GROUP g c BLOCK 0 STREAMS {key} >"));
+    assert_eq!(producer.cmd(&format!("XADD {key} {n} f v")).text(), format!("{n}-0"));
+    assert_eq!(consumer.read().items().len(), 1);
+    assert_eq!(consumer.cmd(&format!("XACK {key} g {n}-0")).int(), 1);
+}
+
+struct Client {
+    steps: Arc<AtomicI64>,
+    /// Returns its longest step.
+    thread: JoinHandle<Duration>,
+}
+
+/// A client of each kind at some machines.
+pub(super) struct Clients {
+    stop: Stop,
+    all: Vec<Client>,
+}
+
+impl Clients {
+    pub(super) fn start(site: &Site, machines: &[usize]) -> Clients {
+        let mut clients = Clients { stop: Stop::default(), all: Vec::new() };
+        for (machine, step) in machines.iter().flat_map(|&it| STEPS.map(|step| (it, step))) {
+            site.visit(machine);
+            let mut conns = [(); 2].map(|()| Conn::tcp(&site.addr(machine)));
+            let (steps, name) = (Arc::<AtomicI64>::default(), fastrand::u64(..));
+            let (done, is_stopped) = (steps.clone(), clients.stop.flag());
+            let thread = std::thread::spawn(move || {
+                let mut longest = Duration::ZERO;
+                for at in (0..).take_while(|_| !is_stopped.load(Relaxed)) {
+                    let began = Instant::now();
+                    step(&mut conns, &format!("{}x{name}", at % KEYS), at / KEYS + 1);
+                    longest = longest.max(began.elapsed());
+                    done.store(at, Relaxed);
+                }
+                longest
+            });
+            clients.all.push(Client { steps, thread });
+        }
+        clients.advance();
+        clients
+    }
+
+    /// Waits until each client has used all its keys again, or has failed.
+    pub(super) fn advance(&self) {
+        let aims: Vec<_> = self.all.iter().map(|it| it.steps.load(Relaxed) + 2 * KEYS).collect();
+        for (client, aim) in self.all.iter().zip(aims) {
+            wait_for("the clients", LIMIT, || {
+                client.steps.load(Relaxed) > aim || client.thread.is_finished()
+            });
+        }
+    }
+
+    #[track_caller]
+    pub(super) fn check(self, servers: &[Server]) {
+        self.advance();
+        drop(self.stop);
+        let pauses: Vec<_> = self.all.into_iter().map(|it| it.thread.join().ok()).collect();
+        let errors = pauses.iter().filter(|it| it.is_none()).count();
+        println!("{errors} errors, longest pause {:?}", pauses.iter().flatten().max());
+        assert_eq!(
+            errors,
+            0,
+            "{}",
+            servers.iter().map(Server::stderr).collect::<Vec<_>>().join("\n")
+        );
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fault {
+    Kill,
+    /// A kill, after which the server starts again at once.
+    Restart,
+    Freeze,
+    /// A freeze that ends about when the links give up, before a takeover.
+    Stall,
+    Cut,
+}
+
+/// Inflicts the faults in turn on the leader and on a follower.
+fn outlast(site: &Site, flags: &str, setup: impl FnOnce(&mut Conn), faults: &[Fault]) {
+    let (seed, seconds) = seed_and_seconds(0);
+    let (mut random, end) =
+        (fastrand::Rng::with_seed(seed), Instant::now() + Duration::from_secs(seconds));
+    // Other tests give nodes more time than the default.
+    let flags = &format!("{flags} --backend-timeout-ms 1000 --protected-mode no");
+    let mut servers = site.three(flags);
+    setup(&mut servers[0].conn());
+    for round in (0..).take_while(|&round| round < faults.len() || Instant::now() < end) {
+        let (fault, is_leader) = (
+            faults[round % faults.len()],
+            if round < faults.len() { round % 2 == 0 } else { random.bool() },
+        );
+        let failed = if is_leader { site.leader() } else { site.leader() % 3 + 1 };
+        let others = [failed % 3 + 1, (failed + 1) % 3 + 1];
+        let set_cut = |is_cut| {
+            for other in others {
+                site.set_dropped(failed, other, is_cut);
+                site.set_dropped(other, failed, is_cut);
+            }
+        };
+        let clients = Clients::start(site, &others);
+        let doomed = lock_slots(site, failed);
+        site.wait_even(&[1, 2, 3]);
+        println!("{fault:?} {failed}, leader: {is_leader}");
+        let server = &mut servers[failed - 1];
+        match fault {
+            Fault::Kill | Fault::Restart => server.kill(),
+            Fault::Freeze | Fault::Stall => server.freeze(),
+            Fault::Cut => set_cut(true),
+        }
+        drop(doomed);
+        match fault {
+            Fault::Restart => {}
+            Fault::Stall => std::thread::sleep(Duration::from_millis(random.u64(900..1500))),
+            _ => clients.advance(),
+        }
+        match fault {
+            Fault::Kill | Fault::Restart => *server = site.machine(failed, flags).ready(),
+            Fault::Freeze | Fault::Stall => server.thaw(),
+            Fault::Cut => set_cut(false),
+        }
+        site.wait_even(&[1, 2, 3]);
+        clients.check(&servers);
+    }
+}
+
+/// Runs transactions over many slots at a machine. If it fails, their locks are left on slots that other clients use.
+fn lock_slots(site: &Site, machine: usize) -> Stop {
+    let (stop, mut conn) = (Stop::default(), Conn::tcp(&site.addr(machine)));
+    let (is_stopped, pairs) =
+        (stop.flag(), (0..300).map(|it| format!(" {it}y 1")).collect::<String>());
+    std::thread::spawn(move || {
+        while !is_stopped.load(Relaxed) {
+            conn.send(&format!("MSETEX 300{pairs}"));
+            conn.try_read(Duration::from_secs(1)).filter(|it| *it == Value::Int(1))?;
+        }
+        Some(())
+    });
+    stop
+}
+
+#[test]
+fn a_machine_is_killed_or_frozen() {
+    use Fault::*;
+    outlast(&Site::new(), "", |_| {}, &[Kill, Freeze, Freeze, Restart, Stall]);
+}
+
+#[test]
+fn with_users_logs_and_a_full_cache() {
+    let setup = |conn: &mut Conn| {
+        assert_eq!(conn.cmd("ACL SETUSER reader on >secret ~* +get"), ok());
+        for key in 0..700 {
+            assert_eq!(
+                conn.args(&[b"SETEX", key.to_string().as_bytes(), b"9999", &random_bytes(100_000)]),
+                ok()
+            );
+        }
+    };
+    let flags = "--appendonly yes --maxmemory 20mb --maxmemory-policy allkeys-lru";
+    outlast(&Site::new(), flags, setup, &[Fault::Freeze, Fault::Kill]);
+}
+
+#[test]
+#[ignore = "needs network namespaces: tests/run"]
+fn a_machine_is_cut_off() {
+    // The thread ends on one of the machines.
+    std::thread::spawn(|| outlast(&Site::with_network(), "", |_| {}, &[Fault::Cut; 2]))
+        .join()
+        .unwrap();
+}

@@ -1,0 +1,132 @@
+//! A server that cannot serve says so, to clients, to HAProxy and through Sentinel.
+
+use super::*;
+use crate::util::http::get;
+use std::time::Instant;
+
+fn ask(site: &Site, number: usize, line: &str) -> Value {
+    loop {
+        // A server closes its connections once.
+        let mut conn = Conn::tcp(&site.addr(number));
+        conn.send(line);
+        if let Some(reply) = conn.try_read(LIMIT) {
+            return reply;
+        }
+    }
+}
+
+fn start(site: &Site) -> [Server; 3] {
+    let flags = |it| format!("--metrics @{it}:9121 --protected-mode no --backend-timeout-ms 1000");
+    let servers = [1, 2, 3].map(|it| site.machine(it, &flags(it))).map(Starting::ready);
+    site.wait_even(&[1, 2, 3]);
+    store(&mut servers[0].conn(), 100);
+    servers
+}
+
+#[track_caller]
+fn wait_service(site: &Site, number: usize, serves: bool) {
+    let (pong, role, status) =
+        if serves { ("PONG", "master", 200) } else { ("CLUSTERDOWN", "slave", 503) };
+    wait_for(&format!("{role} at {number}"), LIMIT, || {
+        ask(site, number, "PING").text().starts_with(pong)
+            && ask(site, number, "INFO replication").text().contains(&format!("role:{role}"))
+            && ask(site, number, "ROLE").items()[0].text() == role
+            && get(&format!("{}:9121", site.host(number)), "/healthz").status == status
+    });
+}
+
+#[test]
+fn requests_do_not_wait_for_a_majority_that_is_gone() {
+    let site = Site::new();
+    let mut servers = start(&site);
+    let mut idle = servers[0].conn();
+    servers[1].kill();
+    servers[2].freeze();
+    wait_service(&site, 1, false);
+    wait_for("the end of old connections", LIMIT, || idle.closed());
+    let master = ask(&site, 1, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+    assert!(master.text().starts_with("MASTERDOWN"), "{master:?}");
+    let (mut conn, began) = (servers[0].conn(), Instant::now());
+    let kinds = |it| {
+        [
+            format!("GET key:{it}"),
+            format!("MSET a{it} 1 b{it} 1"),
+            format!("EVAL return 1 key:{it}"),
+            format!("BLPOP {it} 0"),
+        ]
+    };
+    let lines: Vec<_> = (0..100).flat_map(kinds).collect();
+    conn.send_all(&lines);
+    for line in &lines {
+        let reply = conn.read();
+        assert!(reply.text().starts_with("CLUSTERDOWN"), "{line}: {reply:?}");
+    }
+    assert!(began.elapsed() < Duration::from_secs(6), "a request has waited for a takeover");
+    servers[2].thaw();
+    servers[1] = site.machine(2, "").ready();
+    site.wait_even(&[1, 2, 3]);
+    wait_service(&site, 1, true);
+    assert_stored(&mut conn, 100);
+}
+
+/// Starts HAProxy with the configuration in the manual.
+fn haproxy(site: &Site) -> Server {
+    let manual = include_str!("../../docs/clients.md");
+    let (config, _) = manual.split_once("```haproxy\n").unwrap().1.split_once("```").unwrap();
+    let config =
+        config.replace("bind :6379", "bind 127.0.0.1:6000").replace(":6379", &format!(":{PORT}"));
+    fs::write(site.path("haproxy.cfg"), config.replace("10.0.0", &site.network)).unwrap();
+    let mut command = Command::new("haproxy");
+    command.arg("-f").arg(site.path("haproxy.cfg")).env("PASSWORD", "any");
+    Server::program(command, "127.0.0.1:6000")
+}
+
+/// Waits until six new connections in a row get all keys, from this many servers.
+#[track_caller]
+fn wait_balanced(proxy: &Server, count: usize) {
+    let keys: String = (0..100).map(|it| format!(" key:{it}")).collect();
+    let served_by = |_| {
+        let mut conn = Conn::try_tcp(&proxy.addr)?;
+        conn.send_all(&[format!("EXISTS{keys}"), "SENTINEL MYID".to_owned()]);
+        conn.try_read(Duration::from_secs(1)).filter(|it| *it == Value::Int(100))?;
+        Some(conn.try_read(LIMIT)?.text())
+    };
+    let servers = || (0..6).map(served_by).collect::<Option<std::collections::BTreeSet<_>>>();
+    wait_for("HAProxy", LIMIT, || servers().is_some_and(|it| it.len() == count));
+}
+
+#[test]
+#[ignore = "needs network namespaces and HAProxy: tests/run"]
+fn haproxy_and_sentinel_avoid_servers_that_reach_too_little() {
+    // The thread ends on one of the machines.
+    let test = std::thread::spawn(|| {
+        let site = Site::with_network();
+        let _servers = start(&site);
+        let leader = site.leader();
+        let [one, other] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+        site.visit(leader);
+        let proxy = haproxy(&site);
+        wait_balanced(&proxy, 3);
+
+        site.set_dropped(one, other, true);
+        for number in [one, other, leader] {
+            wait_service(&site, number, number == leader);
+            let master = ask(&site, number, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
+            assert_eq!(master.items()[0].text(), site.host(leader));
+        }
+        site.wait_status(leader, |it| it["warnings"].to_string().contains("withdrawn"));
+        wait_balanced(&proxy, 1);
+        site.set_dropped(one, other, false);
+        site.wait_even(&[1, 2, 3]);
+        wait_balanced(&proxy, 3);
+
+        // Only clients reach the leader now.
+        [one, other].into_iter().for_each(|to| site.set_dropped(leader, to, true));
+        for port in ["dport", "sport"] {
+            ip(&site.sides[leader - 1], &format!("rule add {port} {PORT} table main"));
+        }
+        wait_service(&site, leader, false);
+        wait_balanced(&proxy, 2);
+    });
+    test.join().unwrap();
+}
