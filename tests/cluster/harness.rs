@@ -119,7 +119,9 @@ impl Home {
         authority.server.kill();
         let path = format!("{}/metadata.json", authority.data);
         let stored = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, stored.replace("\"level\":2", "\"level\":1")).unwrap();
+        let lowered = stored.replace("\"level\":3", "\"level\":1");
+        assert_ne!(lowered, stored, "new clusters have another feature level");
+        std::fs::write(&path, lowered).unwrap();
         authority.restart();
         authority
     }
