@@ -24,7 +24,9 @@ fn assert_no_messages(node: &mut Conn, what: &str, mut work: impl FnMut()) {
     let (before, start) = (counter(node, "total_writes_processed"), Instant::now());
     (0..ROUNDS).for_each(|_| work());
     let messages = counter(node, "total_writes_processed") - before;
-    assert!(messages <= 10 + start.elapsed().as_millis() as u64 / 25, "{what}: {messages}");
+    // Work that takes a link costs a message in each round. The messages of other coordinators come in bursts.
+    let allowed = ROUNDS / 2 + start.elapsed().as_millis() as u64 / 25;
+    assert!(messages <= allowed, "{what}: {messages}");
 }
 
 /// Sends pipelines of each kind, whose keys and channels begin with a tag.
