@@ -184,6 +184,11 @@ impl Node {
         args: &Args<'_>,
     ) -> Outcome {
         intake::execute(call, (found, *args), |call, found, args| {
+            // The importer runs XCLAIM at its time of delivery, when the TTL of the stream may have just run out.
+            if found.full_name == "xclaim" {
+                held.keyspace.release();
+                call.now = call.now.min(self.store.last_live_ms(call.session.db(), args.at(1)));
+            }
             self.execute_admitted(held, call, found, &args, self.route_key(found, args))
         })
     }

@@ -216,6 +216,21 @@ fn a_delayed_persist_finds_its_key() {
 }
 
 #[test]
+fn a_delivery_finds_a_stream_whose_ttl_has_just_run_out() {
+    // Redis expires no key during a script, but takes the time of a delivery from the clock.
+    let script = "redis.call('PEXPIRE', 's', 1) for _ = 1, 5e6 do end \
+        redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>') redis.call('PERSIST', 's')";
+    for target in [Server::node(&[]), Server::up(&[])] {
+        let source = redis(&[]);
+        let importer = Importer::start(&source, &target, PATIENT);
+        let (from, to) = (&mut source.conn(), &mut target.conn());
+        run(from, &format!("XADD s 1-0 f v; XGROUP CREATE s g 0; EVAL \"{script}\" 0"));
+        importer.finish();
+        assert_eq!(to.cmd("XPENDING s g").items()[0], Value::Int(1));
+    }
+}
+
+#[test]
 fn a_broken_connection_resumes_while_the_source_has_the_writes() {
     let (source, target) = (redis(&[]), Server::node(&[]));
     let from = &mut source.conn();

@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use crate::slot::Rules;
-use crate::store::{ALL, Busy, Store, indexes, shard_index};
+use crate::store::{ALL, Access, Busy, Store, indexes, shard_index};
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 
 /// The right to lock several shards. It prevents deadlocks: requests that lock all necessary shards at once do so in
@@ -84,6 +84,13 @@ impl Store {
         // The keys may be in other shards now.
         drop(keyspace);
         self.lock_all(db, now)
+    }
+
+    /// Returns the last time at which a key has not expired, even if that is past. No shard may be locked.
+    pub(crate) fn last_live_ms(&self, db: u8, key: &[u8]) -> u64 {
+        let mut keyspace = self.lock_keys(db, 1, std::iter::once(key));
+        let deadline = keyspace.view(key, Access::Measure).and_then(|view| view.expires_at);
+        deadline.map_or(u64::MAX, |deadline| deadline - 1)
     }
 
     /// Returns the bit set of the shards of `keys`.

@@ -14,7 +14,7 @@ use crate::persistence::Take;
 use crate::resp::renames::RENAMES;
 use crate::resp::{Args, ArgsBuf};
 use crate::stats::progress::note_compressing;
-use crate::store::{Access, DATABASES_MAX, SHARDS, Store};
+use crate::store::{DATABASES_MAX, SHARDS, Store};
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -267,9 +267,7 @@ impl State {
             return DAWN;
         }
         // XCLAIM takes no time of delivery that is in the future.
-        let mut keyspace = self.scratch.store.lock_keys(db as u8, DAWN, std::iter::once(key));
-        let deadline = keyspace.view(key, Access::Measure).and_then(|view| view.expires_at);
-        now().min(deadline.map_or(u64::MAX, |deadline| deadline - 1))
+        now().min(self.scratch.store.last_live_ms(db as u8, key))
     }
 
     fn remove(&mut self, db: u64, key: &[u8]) {
