@@ -187,9 +187,12 @@ impl Driver {
         let (survey, limit) = (&mut holding.survey, budget.limit());
         (survey.gathered, survey.bytes_max) = (self.colocation.gathered.clone(), limit);
         if let Some(work) = &self.colocation.work {
-            // A full cache evicts for every new key, and would otherwise never get or lose a rule.
-            let is_full_cache = budget.policy() != Policy::NoEviction && budget.is_nearly_full();
             let free = limit.saturating_sub(budget.used() as u64);
+            // Compression holds a cache just below "nearly full", where chance would decide.
+            let is_compressing = self.store.compression.saved() > 0 && free < limit / 4;
+            // A full cache makes room for every new key, and would otherwise never get or lose a rule.
+            let is_full_cache = budget.policy() != Policy::NoEviction
+                && (budget.is_nearly_full() || is_compressing);
             survey.found.clone_from(&work.found);
             survey.room = (limit > 0 && !is_full_cache).then_some(free - free / INDEX_PART);
         }

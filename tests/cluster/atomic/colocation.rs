@@ -238,9 +238,9 @@ fn only_a_full_cache_evicts_for_a_rule() {
     refused(&up, &["CONFIG SET colocate q:"], "do not fit on the node at");
     assert_eq!(served(&up, &["DBSIZE"]).int(), 2700);
     put("more:", 8000);
-    put("hot:", 300);
+    put("hot:", 500);
     set_rules(&up, "hot:");
-    assert_eq!(served(&up, &["KEYS hot:*"]).items().len(), 300);
+    assert_eq!(served(&up, &["KEYS hot:*"]).items().len(), 500);
 }
 
 #[test]
