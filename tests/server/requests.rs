@@ -126,7 +126,12 @@ fn three_servers_execute_requests_for_their_own_keys_themselves() {
     let mut writer = servers[1].conn();
     conn.send(&format!("BLPOP {tag}queue 0"));
     wait_for("it waits", LIMIT, || counter(&mut servers[0].conn(), "blocked_clients") == 1);
-    site.run(&format!("cluster failover {}:{} {}", site.host(1), PORT + 11_000, site.addr(2))).ok();
+    let demotions = || servers[0].stderr().matches("this node is a standby").count();
+    let before = demotions();
+    let standby = writer.cmd(&format!("LARDER FAILOVER {}:{}", site.host(1), PORT + 11_000));
+    assert!(!matches!(standby, Value::Error(_)), "{standby:?}");
+    // The servers soon switch back, so that the status may never show the standby as the owner.
+    wait_for("the switchover", LIMIT, || demotions() > before);
     assert_eq!(writer.cmd(&format!("RPUSH {tag}queue job")).int(), 1);
     assert_eq!(conn.read().items()[1].text(), "job");
     assert!(servers[0].terminate().success());

@@ -40,6 +40,12 @@ pub(crate) fn failover(options: &ClientOptions, node: &str) -> Result<ExitCode> 
     }))
 }
 
+/// The first table in which the standby was seen as an owner.
+struct Promotion {
+    epoch: u64,
+    address: String,
+}
+
 /// Waits until a standby serves as an owner. Returns its address.
 fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
     let (asked, mut is_told, mut promoted) = (Instant::now(), false, None);
@@ -47,7 +53,12 @@ fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
         let overview = description(connection)?;
         let mut pairs = overview.standbys.iter().flat_map(|all| &all.pairs);
         if let Some((node, _)) = overview.nodes.iter().find(|(node, _)| node.id == id) {
-            let epoch = *promoted.get_or_insert(overview.epoch);
+            let epoch = promoted
+                .get_or_insert_with(|| Promotion {
+                    epoch: overview.epoch,
+                    address: node.address.clone(),
+                })
+                .epoch;
             // A node does not know which tables others have confirmed.
             let has_confirmed = overview.status.as_ref().is_none_or(|status| {
                 status.members.iter().any(|member| member.id == id && member.epoch >= epoch)
@@ -55,6 +66,11 @@ fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
             if has_confirmed {
                 return Ok(node.address.clone());
             }
+        } else if let Some(promotion) =
+            promoted.take_if(|_| pairs.clone().any(|pair| pair.standby_id == id.to_string()))
+        {
+            // Servers keep one owner on each machine, and may switch back between two looks.
+            return Ok(promotion.address);
         } else if !pairs.any(|pair| pair.standby_id == id.to_string() && pair.state != "filling") {
             bail!(
                 "the standby has failed or left meanwhile; `larder cluster status` shows who has the slots"
