@@ -111,7 +111,7 @@ table! {
     ClusterAddr: common(row("Cluster", ("cluster-addr", "HOST:PORT"), (Kind::Text, ""), (Scope::Server, Access::Start),
         "Where to listen for other members\nDefault: the host of ADDR, and its port + 10000.")),
     ClusterAnnounce: common(row("Cluster", ("cluster-announce", "HOST:PORT"), (Kind::Text, ""), (Scope::Server, Access::Start),
-        "Address at which members and clients reach this server\nDefault: ADDR. Required when ADDR is 0.0.0.0 or [::].")),
+        "Address at which members and clients reach this server\nDefault: ADDR. A node or coordinator needs it when ADDR is 0.0.0.0 or [::].")),
     DataDir: common(row("Cluster", ("data-dir", "DIR"), (Kind::Text, ""), (Scope::Server, Access::Start),
         "Directory for a member's identity and slot table\nIt never holds keys. Required for the first coordinator, and for those that are to decide with it. Each member needs a directory of its own.")),
     NodeAuth: row("Nodes behind a coordinator", ("node-auth", "NAME"), (Kind::Choice(NodeAuth::NAMES), "any"), (Scope::Coordinator, Access::Start),

@@ -495,7 +495,7 @@ mod tests {
             let policy = "noeviction".to_owned();
             let profile = Some(Profile { policy, has_password: true, ..Profile::default() });
             let sent = SentRequest {
-                coordinators: None,
+                coordinators: Some(3),
                 cluster: Some(ClusterId(7)),
                 profile,
                 holding: Some(Holding::default()),
@@ -529,8 +529,11 @@ mod tests {
         let grant = Answer::Grant(Box::new(grant), Box::new(origin));
         for answer in [grant, group, Answer::Duplicate("h:1".to_owned()), Answer::Noted] {
             let sent = SentAnswer {
-                is_observer: false,
-                referrals: Vec::new(),
+                is_observer: true,
+                referrals: vec![Referral {
+                    peer: vec![1, 2],
+                    addresses: vec![([127, 0, 0, 1], 9).into()],
+                }],
                 cluster: Some(ClusterId(7)),
                 answer,
             };

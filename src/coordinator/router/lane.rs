@@ -279,18 +279,19 @@ impl Line {
                 0 => u64::MAX,
                 limit => limit.max(REPLY_MAX_MIN),
             };
-            let exchanged = tokio::select! {
-                            exchanged = async {
+            let exchange = async {
                 if !is_exec {
                     connection.register().await?;
                 }
                 connection.exchange(&requests, count, reply_max).await
-            } => exchanged,
-                            reason = control.given_up(backend.term) => Err(anyhow!("{reason}")),
+            };
+            let exchanged = tokio::select! {
+                exchanged = exchange => exchanged,
+                reason = control.given_up(backend.term) => Err(anyhow!("{reason}")),
                 () = self.deposed() => Err(anyhow!("was replaced by its standby")),
-                            // The client has disconnected, so the connection can be closed.
-                            () = answer.closed() => return true,
-                        };
+                // The client has disconnected, so the connection can be closed.
+                () = answer.closed() => return true,
+            };
             match exchanged {
                 // The client may have disconnected.
                 Ok(reply) => drop(answer.send(Ok(reply))),

@@ -145,7 +145,7 @@ impl<N: Connections> Driver<N> {
         let needs = match level {
             0 => "which users, stored settings, standbys and transactions across nodes need",
             1 => "at which silent or stopped nodes keep their keys",
-            _ => "at which a failover fails no request, and voters are spread over zones",
+            _ => "at which requests wait out a failover, and voters are spread over zones",
         };
         (level < LEVEL && self.blockers().is_empty()).then(|| {
             format!(
