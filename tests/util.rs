@@ -343,6 +343,11 @@ impl Server {
             if let Some(status) = self.child.try_wait().unwrap() {
                 self.watchdog.kill().ok();
                 self.watchdog.wait().ok();
+                // The end of its log may still be in the pipe, which a child of the process can keep open for longer.
+                let end = Instant::now() + Duration::from_secs(1);
+                while Arc::strong_count(&self.logged) > 1 && Instant::now() < end {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
                 return status;
             }
             assert!(Instant::now() < deadline, "still runs; it logged:\n{}", self.stderr());

@@ -6,6 +6,7 @@ use super::harness::{AGREE, Home, cluster_status, overview, wait_settled};
 use crate::util::{Server, Value, free_port, larder_of, ok, wait_for};
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
 const KEYS: i64 = 100;
 /// A lookup that takes longer than any test.
@@ -74,7 +75,11 @@ impl Site {
 
 #[track_caller]
 fn wait_logged(server: &Server, text: &str, times: usize) {
-    wait_for(text, AGREE, || server.stderr().matches(text).count() >= times);
+    let began = Instant::now();
+    wait_for(text, 2 * AGREE, || {
+        assert!(began.elapsed() < AGREE, "not {times} times {text:?}:\n{}", server.stderr());
+        server.stderr().matches(text).count() >= times
+    });
 }
 
 fn store_keys(coordinator: &Server) {
