@@ -626,8 +626,9 @@ impl Network {
         }
         let id = node_id(&peer_id);
         let contact = self.contacts.get_mut(&id)?;
-        let before = contact.kind.replace(kind);
-        if before.is_none() {
+        // A referral may have told the kind already, but only identify tells the protocol.
+        let is_new = contact.protocol.is_none();
+        if contact.kind.replace(kind).is_none() {
             // It could not be asked anything so far.
             contact.heard = Instant::now();
         }
@@ -647,7 +648,7 @@ impl Network {
         self.discovery.found(peer_id, kind, &info.listen_addrs);
         match kind {
             Kind::Authority if self.kind == Kind::Authority => Some(Event::Rival(id)),
-            kind if kind.coordinates() && before.is_none() => Some(Event::Coordinator(id)),
+            kind if kind.coordinates() && is_new => Some(Event::Coordinator(id)),
             _ => None,
         }
     }
