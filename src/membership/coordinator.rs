@@ -13,7 +13,7 @@ mod stopping;
 mod voting;
 
 use super::disk::DataDir;
-use super::duplicate::Duplicate;
+use super::duplicate::{Duplicate, is_taken};
 use super::enrolment::Enrolment;
 use super::metadata::replica::Replica;
 use super::metadata::roll::Roll;
@@ -479,13 +479,11 @@ impl<N: Connections> Driver<N> {
 
     /// Returns whether another member announces the address of this server, and reports that.
     fn is_namesake(&mut self, id: NodeId, address: &str) -> bool {
-        let is_namesake = address == self.cluster.address && self.server.process.is_server();
+        let host = self.network.host(id).unwrap_or("unknown");
+        let is_namesake =
+            self.server.process.is_server() && is_taken(&self.cluster.address, address, host);
         if is_namesake {
-            self.duplicate.report_address(
-                &self.server,
-                id,
-                self.network.host(id).unwrap_or("unknown"),
-            );
+            self.duplicate.report_address(&self.server, id, host);
         }
         is_namesake
     }

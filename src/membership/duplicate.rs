@@ -5,14 +5,38 @@ use super::disk::DataDir;
 use super::wire::Answer;
 use crate::cluster::HEARTBEAT_MS;
 use crate::cluster::NodeId;
+use crate::config::port_of;
+use crate::net::{interfaces, names};
 use crate::server::Server;
 use crate::state::Phase;
+use std::net::SocketAddr;
+use std::time::Duration;
 
 /// For how long the authority has to report another process with the same id. It also does so for a member that has
 /// moved to another address, until the lease of the last process has ended.
 const SURE_MS: u64 = 10_000;
 /// Maximum time between two such reports. Each heartbeat gets one.
 const GAP_MS: u64 = 4 * HEARTBEAT_MS;
+
+/// For how long the addresses of the server's own name are not looked up again.
+const NAME_AGE: Duration = Duration::from_secs(10);
+
+/// Returns whether `own` is the address of another member, which announces `other` and connects from `host`.
+///
+/// One of the two may be a name for the other's IP address. Two different names never count: after a restart, the name
+/// of a pod may still lead to an IP address that another pod has got.
+pub(super) fn is_taken(own: &str, other: &str, host: &str) -> bool {
+    let is_name = |address: &str| address.parse::<SocketAddr>().is_err();
+    if is_name(own) == is_name(other) {
+        return own == other;
+    }
+    let is_theirs = |own: &SocketAddr| {
+        host.parse() == Ok(own.ip())
+            && port_of(other) == Some(own.port())
+            && !interfaces::is_own(own)
+    };
+    names::known(own, NAME_AGE).iter().any(is_theirs)
+}
 
 /// What the authority has reported about another process with the same id.
 pub(super) struct Duplicate {

@@ -81,6 +81,11 @@ pub(crate) fn refresh(name: &str, age: Duration) {
     }
 }
 
+/// Returns the last good addresses of `host:port` without waiting, and refreshes them as [`refresh`] does.
+pub(crate) fn known(name: &str, age: Duration) -> Vec<SocketAddr> {
+    name.parse().map_or_else(|_| subscribe(name, age).borrow().addresses.clone(), |it| vec![it])
+}
+
 /// Connects to `host:port`.
 pub(super) async fn connect(name: &str) -> io::Result<TcpStream> {
     if let Ok(address) = name.parse::<SocketAddr>() {

@@ -48,7 +48,7 @@ fn works_without_keys(found: Found) -> bool {
 /// Returns whether a command only sets up a connection, or helps to find out what is wrong.
 fn is_diagnostic(server: &Server, found: Found) -> bool {
     match found.full_name {
-        "ping" | "info" | "select" | "discard" | "larder|cluster" => true,
+        "ping" | "info" | "role" | "select" | "discard" | "larder|cluster" => true,
         // If it were refused, and the doubt ended, the commands after it would be executed one by one.
         "multi" => true,
         "client|id" | "client|setname" | "client|setinfo" | "command" | "command|docs" => true,
@@ -78,6 +78,9 @@ pub(super) fn refusal(server: &Server, session: &Session, found: Found) -> Optio
     if knows_rights && server.process.is_server() {
         // The server has finished loading since the request was read.
         return None;
+    }
+    if let Some(why) = server.why_out_of_service() {
+        return Some(Error::from(format!("CLUSTERDOWN {why}; nothing was executed")));
     }
     Some(if found.row.keys.is_none() || server.metadata.is_leased() {
         IN_DOUBT

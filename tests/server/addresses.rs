@@ -127,3 +127,23 @@ fn two_servers_with_one_address_are_an_error() {
     site.wait_even(&[1, 2, 3]);
     assert_stored(&mut servers[1].conn(), 100);
 }
+
+#[test]
+#[ignore = "needs network namespaces: tests/run"]
+fn machines_that_spell_one_address_differently_are_an_error() {
+    for (join, announced) in [("m1,m2", "10.77.0.2"), ("10.77.0.1,10.77.0.2", "m2")] {
+        on_network(move |site| {
+            let flags = format!("--bind 0.0.0.0 --join {join}");
+            let mut servers = [1, 2].map(|it| launch(site, it, NAMES, &flags)).map(Starting::ready);
+            let mut third =
+                launch(site, 3, NAMES, &format!("{flags} --cluster-announce {announced}")).0;
+            assert_eq!(third.wait_exit(LIMIT).code(), Some(1));
+            let words = third.last_words();
+            assert!(
+                words.contains("two servers announce") && words.contains("the one on 10.77.0.2"),
+                "{words}"
+            );
+            assert!(servers.iter_mut().all(Server::alive));
+        });
+    }
+}

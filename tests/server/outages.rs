@@ -69,6 +69,23 @@ fn requests_do_not_wait_for_a_majority_that_is_gone() {
     assert_stored(&mut conn, 100);
 }
 
+#[test]
+fn a_cluster_with_users_gives_the_same_answers() {
+    let site = Site::new();
+    let servers = start(&site);
+    assert_eq!(ask(&site, 1, "ACL SETUSER app on >secret ~* +@all").text(), "OK");
+    let leader = site.leader();
+    (1..=3).filter(|&it| it != leader).for_each(|it| servers[it - 1].freeze());
+    wait_for("doubt about the users", LIMIT, || {
+        matches!(ask(&site, leader, "TIME"), Value::Error(_))
+    });
+    wait_service(&site, leader, false);
+    let refusal = ask(&site, leader, "SET k v").text();
+    assert!(refusal.starts_with(&ask(&site, leader, "PING").text()), "{refusal}");
+    let status = site.run(&format!("cluster status {}", site.addr(leader))).out;
+    assert!(status.contains("machine") && !status.contains("led by"), "{status}");
+}
+
 /// Starts HAProxy with the configuration in the manual.
 fn haproxy(site: &Site) -> Server {
     let manual = include_str!("../../docs/clients.md");

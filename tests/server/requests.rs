@@ -126,6 +126,9 @@ fn three_servers_execute_requests_for_their_own_keys_themselves() {
     let mut writer = servers[1].conn();
     conn.send(&format!("BLPOP {tag}queue 0"));
     wait_for("it waits", LIMIT, || counter(&mut servers[0].conn(), "blocked_clients") == 1);
+    let refusal = site.run(&format!("cluster failover @1 {}", site.addr(2))).err;
+    let node = format!("name its node, {}:{}", site.host(1), PORT + 11_000);
+    assert!(refusal.contains(&node), "{refusal}");
     let demotions = || servers[0].stderr().matches("this node is a standby").count();
     let before = demotions();
     let standby = writer.cmd(&format!("LARDER FAILOVER {}:{}", site.host(1), PORT + 11_000));

@@ -1,5 +1,6 @@
 //! `larder cluster failover`: makes a node and its standby change roles, and waits for that.
 
+use super::machines;
 use super::members::announced;
 use super::overview::{ask, description};
 use crate::client::ClientOptions;
@@ -23,7 +24,16 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The server cannot be reached or refuses, or the standby has not taken over.
 pub(crate) fn failover(options: &ClientOptions, node: &str) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
-        let node = announced(&description(&mut connection)?, node)?;
+        let overview = description(&mut connection)?;
+        let node = announced(&overview, node)?;
+        if let Some(machine) = machines::find(&overview.machines, &node) {
+            bail!(
+                "{} is a server, and servers keep one owner on each machine. To move its slots for maintenance, stop \
+                 it with SIGTERM. To try a switchover, name its node, {}",
+                harmless(&machine.address),
+                harmless(machine.nodes.first().map_or("once it is up", String::as_str))
+            );
+        }
         let standby = match ask(&mut connection, &["LARDER", "FAILOVER", &node]) {
             Err(error) if error.to_string().contains("unknown subcommand") => {
                 bail!("{} runs an earlier release, which has no standbys", connection.addr())

@@ -128,7 +128,7 @@ fn lines(overview: &Description, nodes: &[NodeReport], width: usize) -> Vec<Line
     lines.push(headline(overview, &status.members));
     if let Some(group) = &status.group {
         let summary = voters::summary(group);
-        if !summary.is_empty() {
+        if !summary.is_empty() && overview.service.authority_heard {
             lines.push(Line::of(Style::Plain, &format!("authority: {summary}")));
         }
         if !group.advice.is_empty() && ![problem, &rescue].contains(&&group.advice) {
@@ -210,7 +210,10 @@ fn changes(
             count => changes.push(format!("{count} coordinators {what}")),
         }
     }
-    if !overview.service.authority_heard {
+    if !overview.service.authority_heard && status.age_ms < 1000 {
+        // A leader that has lost its majority still makes its own status.
+        changes.push("slots, tables and sizes are only this member's view".to_owned());
+    } else if !overview.service.authority_heard {
         changes.push(format!(
             "slots, tables and sizes are those of {} ago, when the authority was last heard",
             human::age(status.age_ms / 1000)
