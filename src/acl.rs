@@ -12,7 +12,7 @@ mod permissions;
 mod rules;
 mod text;
 
-pub(crate) use categories::{CATEGORIES, categories, members};
+pub(crate) use categories::{all_categories, categories, members};
 pub(crate) use change::Change;
 pub(crate) use permissions::{Denial, Permissions};
 pub(crate) use rules::{Digest, Rules, Selector, hex};

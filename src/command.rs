@@ -153,7 +153,7 @@ mod tests {
             if let Route::Split(_) = row.route {
                 let range = row.keys.ranges;
                 let is_splittable =
-                    matches!(range, [KeyRange::At { last: -1, .. } | KeyRange::Counted(1)]);
+                    matches!(range, [KeyRange::At { last: -2 | -1, .. } | KeyRange::Counted(1)]);
                 assert!(is_splittable, "{name}: only one range of keys can be split");
             }
             let access = row.flags & (flag::WRITE | flag::READONLY);

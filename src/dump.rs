@@ -1,14 +1,16 @@
 //! The format of values in DUMP and RESTORE: that of Redis's snapshots, followed by a version and a checksum.
 //!
 //! redis-server 7.0 and later can read the payloads that are written here; those of hashes with fields that expire need
-//! 7.4. All encodings of redis-server up to 8.8 and of Valkey up to 9.1 can be read. Payloads are untrusted: reading
+//! 7.4. All encodings of redis-server up to 8.10 and of Valkey up to 9.2 can be read. Payloads are untrusted: reading
 //! one takes no more memory than its content can need, including compressed strings.
 
 pub(crate) mod aof;
+mod compat;
 mod frozen;
 mod kind;
 mod limits;
 mod lzf;
+mod modules;
 mod packed;
 pub(crate) mod peek;
 mod portions;
@@ -22,6 +24,7 @@ mod tests;
 mod values;
 mod write;
 
+pub use compat::{Decoded, decode, encode, encode_whole};
 pub use limits::Limits;
 pub(crate) use portions::{Assembly, Portions, append_part};
 #[cfg(any(test, fuzzing))]
@@ -32,8 +35,8 @@ pub(crate) use streams::StreamFormat;
 
 pub(crate) use frozen::Frozen;
 
-use crate::collections::{Collection, Object};
-use crate::store::Value;
+use crate::collections::Collection;
+use crate::store::{AnyObject, ValueRef};
 use bytes::Bytes;
 use crc::{CRC_64_REDIS, Crc, Table};
 use read::Reader;
@@ -42,61 +45,60 @@ use read::Reader;
 const VERSION: u16 = 10;
 /// The version of redis-server 7.4, for what 7.0 cannot express. Earlier releases of Larder read no later one.
 const VERSION_7_4: u16 = 12;
-/// The latest version of redis-server that can be read: that of 8.8.
-const VERSION_MAX: u16 = 14;
-/// The version of Valkey 9, which numbers the encodings after [`kind::STREAM_3`] in its own way.
-const VERSION_VALKEY: u16 = 80;
+/// The latest version of redis-server that can be read: that of 8.10.
+const VERSION_MAX: u16 = 15;
+/// The versions of Valkey 9.0 and 9.2, which number the encodings after [`kind::STREAM_3`] in their own way.
+const VERSIONS_VALKEY: [u16; 2] = [80, 81];
 
 /// Maximum total size of the libraries in a payload, in bytes.
 const LIBRARIES_BYTES_MAX: usize = 64 << 20;
 
 static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
-/// A decoded value.
-pub enum Decoded {
-    /// A string.
+/// A value of any type that owns its memory.
+pub(crate) enum OwnedValue {
     Str(Bytes),
-    /// A collection.
-    Object(Object),
+    Object(AnyObject),
 }
 
-impl Decoded {
-    /// Returns the value in the form that the store returns.
-    pub fn value(&self) -> Value<'_> {
+impl OwnedValue {
+    pub(crate) fn value(&self) -> ValueRef<'_> {
         match self {
-            Decoded::Str(string) => Value::Str(string.into()),
-            Decoded::Object(object) => Value::Collection(object.as_ref()),
+            OwnedValue::Str(string) => ValueRef::Str(string.into()),
+            OwnedValue::Object(object) => object.value(),
         }
     }
 
-    /// Returns its size in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match self {
-            Decoded::Str(bytes) => bytes.len(),
-            Decoded::Object(object) => object.heap_bytes(),
+            OwnedValue::Str(bytes) => bytes.len(),
+            OwnedValue::Object(object) => object.heap_bytes(),
         }
     }
 }
 
-/// Encodes a value.
-pub fn encode(value: Value<'_>) -> Vec<u8> {
+fn encode_plain(value: ValueRef<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     write::value(&mut out, value);
     with_footer(out)
 }
 
-/// Encodes a value as [`encode`] does, but a stream in a chosen format.
-pub(crate) fn encode_as(value: Value<'_>, format: StreamFormat) -> Vec<u8> {
-    let Value::Collection(Collection::Stream(stream)) = value else { return encode(value) };
+/// Encodes a value for DUMP, a stream in a chosen format.
+pub(crate) fn encode_as(value: ValueRef<'_>, format: StreamFormat) -> Vec<u8> {
+    let ValueRef::Collection(Collection::Stream(stream)) = value else {
+        return encode_plain(value);
+    };
     let mut out = Vec::new();
     streams::write_spilling(&mut out, stream, (kind::STREAM_2, format), &mut |_| {});
     with_footer(out)
 }
 
-/// Encodes a value for another node. Unlike [`encode`], this includes when the consumers of a stream were last active,
+/// Encodes a value for another node. Unlike DUMP, this includes when the consumers of a stream were last active,
 /// which redis-server 7.0 cannot read.
-pub fn encode_whole(value: Value<'_>) -> Vec<u8> {
-    let Value::Collection(Collection::Stream(stream)) = value else { return encode(value) };
+pub(crate) fn encode_for_node(value: ValueRef<'_>) -> Vec<u8> {
+    let ValueRef::Collection(Collection::Stream(stream)) = value else {
+        return encode_plain(value);
+    };
     let mut out = Vec::new();
     streams::write(&mut out, stream, kind::STREAM_3);
     with_footer(out)
@@ -111,25 +113,17 @@ fn with_footer(mut out: Vec<u8>) -> Vec<u8> {
     out
 }
 
-/// Decodes a value.
-///
-/// # Errors
-///
-/// The payload is damaged, or in an unknown format.
-pub fn decode(payload: &[u8], limits: Limits) -> Result<Decoded, Unreadable> {
-    Ok(decode_or_explain(payload, limits)?)
-}
-
-/// Like [`decode`], but tells an intact value that Larder cannot hold from an invalid one.
-pub(crate) fn decode_or_explain(payload: &[u8], limits: Limits) -> Result<Decoded, Refusal> {
+/// Decodes a value. Tells an intact value that Larder cannot hold from an invalid one.
+pub(crate) fn decode_or_explain(payload: &[u8], limits: Limits) -> Result<OwnedValue, Refusal> {
     let (content, version) = content(payload).ok_or(Unreadable::Footer)?;
     let mut reader = Reader { rest: content, room: limits.bytes / 4 };
     match reader.byte()? {
-        kind::STRING => Ok(Decoded::Str(Bytes::copy_from_slice(&reader.string()?))),
-        kind if version == VERSION_VALKEY && kind > kind::STREAM_3 => {
-            values::of_valkey(kind, &mut reader, limits).map(Decoded::Object)
+        kind::STRING => Ok(OwnedValue::Str(Bytes::copy_from_slice(&reader.string()?))),
+        kind::MODULE => Ok(OwnedValue::Object(AnyObject::Extension(modules::read(&mut reader)?))),
+        kind if VERSIONS_VALKEY.contains(&version) && kind > kind::STREAM_3 => {
+            values::of_valkey(kind, &mut reader, limits).map(|it| OwnedValue::Object(it.into()))
         }
-        kind => values::object(kind, &mut reader, limits).map(Decoded::Object),
+        kind => values::object(kind, &mut reader, limits).map(|it| OwnedValue::Object(it.into())),
     }
 }
 
@@ -169,7 +163,9 @@ fn content(payload: &[u8]) -> Option<(&[u8], u16)> {
     let (signed, checksum) = payload.split_last_chunk::<8>()?;
     let (content, version) = signed.split_last_chunk::<2>()?;
     let version = u16::from_le_bytes(*version);
-    let is_known = version <= VERSION_MAX || version == VERSION_VALKEY;
-    (is_known && CRC.checksum(signed) == u64::from_le_bytes(*checksum))
+    let is_known = version <= VERSION_MAX || VERSIONS_VALKEY.contains(&version);
+    // Redis 8.10 replicates HIMPORT as a RESTORE without a checksum.
+    let is_unchecked = version == 15 && *checksum == [0; 8];
+    (is_known && (is_unchecked || CRC.checksum(signed) == u64::from_le_bytes(*checksum)))
         .then_some((content, version))
 }

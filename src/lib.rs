@@ -134,6 +134,7 @@
 //! - [`script`]: runs Lua scripts, and keeps those that a server knows. Knows no command.
 //! - [`resp`]: bytes to requests, replies to bytes. Knows no command.
 //! - [`store`]: the LRU hash table. No I/O, no protocol, no clock.
+//! - `extensions`: JSON documents and Bloom filters as data structures, and the registry of such types.
 //! - [`collections`]: lists, sets, hashes, sorted sets and streams as data structures.
 //! - `net`: the byte streams below all connections.
 //! - `durable`: changes of files and directories that survive a power cut.
@@ -178,6 +179,7 @@ pub mod coordinator;
 mod deprecated;
 pub mod dump;
 mod durable;
+mod extensions;
 mod glob;
 pub mod inspect;
 mod journal;
@@ -204,5 +206,7 @@ mod tools;
 
 #[cfg(fuzzing)]
 pub use acl::model::check_acl_rules;
+#[cfg(fuzzing)]
+pub use extensions::model::{check_json, check_stored};
 #[cfg(fuzzing)]
 pub use {config::file::fuzz as fuzz_config, persistence::fuzz as fuzz_snapshot};

@@ -8,6 +8,7 @@ pub(crate) use foreign::is_foreign;
 pub use keys::{KeyRange, Keys};
 
 use crate::collections::Kind;
+use crate::extensions::{ExtensionType, TYPES};
 use crate::resp::{Args, ArgsBuf, Error};
 
 /// The properties of a command, or of a subcommand of a container such as CONFIG.
@@ -48,6 +49,20 @@ pub struct Entry {
     pub full_name: &'static str,
     /// The number of its subcommands, which are the next entries.
     pub subcommands: usize,
+}
+
+impl Entry {
+    /// Returns the registered type that the command belongs to.
+    pub(crate) fn extension(&self) -> Option<&'static ExtensionType> {
+        self.spec.has(flag::EXTENSION).then(|| extension_of(self.full_name))?
+    }
+}
+
+/// Returns the registered type with whose prefix the full name of a command begins.
+pub(crate) fn extension_of(command: &str) -> Option<&'static ExtensionType> {
+    let has_prefix =
+        |prefix| command.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.'));
+    TYPES.iter().copied().find(|it| has_prefix(it.prefix))
 }
 
 /// The access to a key, in Redis's terms.
@@ -171,6 +186,9 @@ pub mod flag {
     pub(crate) const SECRET: u64 = 1 << 40;
     /// A step of a transaction across nodes, which a member executes without the handler.
     pub(crate) const TXN_STEP: u64 = 1 << 41;
+    /// Belongs to the registered type whose prefix its name has. Its group is `Generic`, since the public [`super::Group`]
+    /// cannot get further variants.
+    pub(crate) const EXTENSION: u64 = 1 << 42;
     /// Turns the connection into an export. Needs [`BARRIER`].
     pub(crate) const EXPORTS: u64 = 1 << 47;
     /// Runs as a series of SCAN and UNLINK. Needs [`BARRIER`].
@@ -407,6 +425,11 @@ impl Spec {
     pub(crate) fn is_plain_read(&self) -> bool {
         self.flags & (flag::READONLY | flag::FILLS | flag::BLOCKING) == flag::READONLY
             && self.lock == Lock::Keys
+    }
+
+    /// Returns the name of its group for people. `full_name` is its own name, or that of its container.
+    pub(crate) fn group_name(&self, full_name: &str) -> &'static str {
+        extension_of(full_name).map_or(self.group.name(), |it| it.category)
     }
 
     /// Returns the keys that a write may change.

@@ -34,6 +34,7 @@ mod key_sample;
 mod keyspace;
 mod large;
 mod meta;
+mod object;
 mod order;
 mod partition;
 mod policy;
@@ -60,7 +61,7 @@ mod watched;
 mod wheel;
 
 pub use access::{Access, Expiry, View};
-pub(crate) use access::{LazyValue, Outline};
+pub(crate) use access::{KeyView, LazyValue, Outline};
 pub use ages::Ages;
 pub use budget::Budget;
 pub(crate) use codec::Compressed;
@@ -74,10 +75,12 @@ pub(crate) use feed::Feed;
 pub(crate) use fills::{FillLease, FillStats, Fills};
 pub(crate) use horizon::Hold;
 pub(crate) use journal::{Change, ChangedKey, Recorder};
+pub(crate) use key_sample::DetailedSample;
 pub use key_sample::KeySample;
 pub(crate) use keyspace::{Glimpse, KeyVisitor, Patch, Stored, UndoLog};
 pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
 pub(crate) use large::allocated;
+pub(crate) use object::AnyObject;
 pub use partition::{DATABASES, SHARDS};
 pub(crate) use partition::{DATABASES_MAX, DbSet, databases};
 pub use policy::Policy;
@@ -86,6 +89,7 @@ use shard::Common;
 pub use shard::{DbStats, PrefetchStage, Shard, ShardStats};
 pub use sweep::{ScanCursor, Sweep};
 pub use value::{Form, Str, Value};
+pub(crate) use value::{ValueRef, ValueType};
 pub use waits::{Busy, Waits, name_worker};
 pub use watched::Watch;
 
@@ -263,7 +267,7 @@ impl Store {
     }
 
     /// Frees a collection that is not in the store, in the background.
-    pub(crate) fn discard(&self, object: crate::collections::Object) {
+    pub(crate) fn discard(&self, object: AnyObject) {
         self.free([Box::new(large::Large::of_object(object)) as Garbage]);
     }
 

@@ -8,6 +8,7 @@
 
 mod bits;
 mod blocking;
+mod bloom;
 mod busy;
 mod caching;
 mod clients;
@@ -32,6 +33,7 @@ mod hashes;
 mod hyperloglog;
 mod info;
 mod introspection;
+mod json;
 mod keys;
 mod keyspace;
 mod larder;

@@ -64,7 +64,10 @@ fn check_generated(page: &str, mark: &str, expected: &str) {
 fn command_list() -> String {
     let mut groups: Vec<(String, Vec<&Command>)> = Vec::new();
     for command in COMMANDS {
-        let group = command.group.name().to_string();
+        let group = match command.name.split_once('.') {
+            Some((prefix, _)) => prefix.to_uppercase(),
+            None => command.group.name().to_string(),
+        };
         match groups.iter_mut().find(|(name, _)| *name == group) {
             Some((_, commands)) => commands.push(command),
             None => groups.push((group, vec![command])),

@@ -5,6 +5,7 @@ mod contents;
 mod encodings;
 mod files;
 mod following;
+mod newer;
 mod servers;
 
 use crate::util::{Conn, Server, Value, larder};

@@ -19,6 +19,7 @@ mod sentinel;
 mod sizes;
 mod soak;
 mod stops;
+mod types;
 mod undo;
 mod zones;
 

@@ -1,6 +1,6 @@
 //! The rules of one user: how each word changes them, and the words that describe them.
 
-use super::categories::{CATEGORIES, FOREIGN};
+use super::categories::{FOREIGN, all_categories};
 use crate::spec::{Entry, flag, is_foreign};
 use sha2::{Digest as _, Sha256};
 use subtle::{Choice, ConstantTimeEq};
@@ -277,7 +277,7 @@ fn check_name(rule: &str, commands: &[Entry]) -> Result<(), &'static str> {
     let name = &rule[1..];
     let is_category = name
         .strip_prefix('@')
-        .is_some_and(|name| CATEGORIES.contains(&name) || FOREIGN.contains(&name));
+        .is_some_and(|name| all_categories().contains(&name) || FOREIGN.contains(&name));
     if is_category || find(name).is_some() || is_foreign(name) {
         return Ok(());
     }

@@ -26,8 +26,8 @@ pub(super) fn find(words: &[&str]) -> Option<(&'static Command, usize)> {
 pub(super) fn groups() -> Vec<&'static str> {
     let mut groups = Vec::new();
     for command in COMMANDS {
-        if !groups.contains(&command.group.name()) {
-            groups.push(command.group.name());
+        if !groups.contains(&command.group_name(command.name)) {
+            groups.push(command.group_name(command.name));
         }
     }
     groups
@@ -57,8 +57,10 @@ fn description() -> String {
 }
 
 fn group(name: &str) -> String {
-    let members: Vec<&Command> =
-        COMMANDS.iter().filter(|command| command.group.name().eq_ignore_ascii_case(name)).collect();
+    let members: Vec<&Command> = COMMANDS
+        .iter()
+        .filter(|command| command.group_name(command.name).eq_ignore_ascii_case(name))
+        .collect();
     let width = members.iter().map(|command| command.name.len()).max().unwrap_or(0) + 2;
     let mut text = String::new();
     for command in &members {
@@ -75,7 +77,7 @@ fn describe(command: &Command, name: &str) -> String {
     let mut text = format!("  {}\n", title.trim_end());
     line(&mut text, "summary:", command.summary, 9);
     line(&mut text, "since:", command.since, 9);
-    line(&mut text, "group:", command.group.name(), 9);
+    line(&mut text, "group:", command.group_name(&name.to_lowercase()), 9);
     if !command.subcommands.is_empty() {
         text += "  subcommands:\n";
         let width = command.subcommands.iter().map(|sub| sub.name.len()).max().unwrap_or(0) + 4;

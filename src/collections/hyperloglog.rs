@@ -54,10 +54,15 @@ impl Mark {
 
 /// Returns the hash that Redis uses for this: the 64-bit version of MurmurHash2.
 fn murmur(bytes: &[u8]) -> u64 {
-    const SEED: u64 = 0xadc8_3b19;
+    murmur_with_seed(bytes, 0xadc8_3b19)
+}
+
+/// Returns MurmurHash64A, which Bloom filters use too.
+#[inline]
+pub(crate) fn murmur_with_seed(bytes: &[u8], seed: u64) -> u64 {
     const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
     const SHIFT: u32 = 47;
-    let mut hash = SEED ^ (bytes.len() as u64).wrapping_mul(FACTOR);
+    let mut hash = seed ^ (bytes.len() as u64).wrapping_mul(FACTOR);
     let (words, rest) = bytes.as_chunks::<8>();
     for word in words {
         let word = u64::from_le_bytes(*word).wrapping_mul(FACTOR);

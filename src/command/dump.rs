@@ -5,10 +5,13 @@ use super::export::stream_format;
 use super::keys::{is_replaced, notify_replaced};
 use super::options::{int, key};
 use super::row::Context;
+use super::types::extensions::check_level;
 use super::types::hashes::listpack_max;
 use super::types::sets::intset_max;
 use super::types::zsets;
-use crate::dump::{Decoded, Limits, Refusal, Unreadable, decode_or_explain, encode, encode_as};
+use crate::dump::{
+    Limits, OwnedValue, Refusal, StreamFormat, Unreadable, decode_or_explain, encode_as,
+};
 use crate::resp::{Args, Error, Reply};
 use crate::store::{Access, Classes, Expiry};
 use bytes::Bytes;
@@ -24,7 +27,7 @@ pub(super) fn dump(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let format = stream_format(cx.server);
-    match cx.keyspace.view(key(args), Access::Read) {
+    match cx.keyspace.inspect(key(args), Access::Read) {
         Some(view) => reply.bulk_shared(&Bytes::from(encode_as(view.value, format))),
         None => reply.null(),
     }
@@ -38,9 +41,9 @@ pub(super) fn dump_limited(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let bytes_max = number(args.at(3))?;
-    match cx.keyspace.view(args.at(2), Access::Read) {
+    match cx.keyspace.inspect(args.at(2), Access::Read) {
         Some(view) if view.charged as u64 > bytes_max => return Err(TOO_LARGE),
-        Some(view) => reply.bulk_shared(&Bytes::from(encode(view.value))),
+        Some(view) => reply.bulk_shared(&Bytes::from(encode_as(view.value, StreamFormat::Old))),
         None => reply.null(),
     }
     Ok(())
@@ -120,6 +123,7 @@ pub(super) fn restore(
             Error::from(format!("ERR the payload has what Larder does not support: {what}"))
         }
     })?;
+    check_level(cx, value.value())?;
     if expires_at > 0 && expires_at <= cx.now() {
         if cx.keyspace.remove(key) {
             cx.keyspace.notify(Classes::GENERIC, "del", key);
@@ -131,11 +135,11 @@ pub(super) fn restore(
     cx.keyspace.make_room(key.len() + value.bytes())?;
     let (is_replaced, before) = (is_replaced(cx, key), cx.keyspace.overwritten(key));
     match value {
-        Decoded::Str(string) => {
+        OwnedValue::Str(string) => {
             let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
             cx.keyspace.put(key, (&string).into(), expiry)?;
         }
-        Decoded::Object(object) => cx.keyspace.put_object(key, object, expires_at)?,
+        OwnedValue::Object(object) => cx.keyspace.put_any(key, object, expires_at)?,
     }
     cx.keyspace.note_uses(key, options.idle_s, options.frequency);
     notify_replaced(cx, is_replaced, key);

@@ -38,6 +38,7 @@ fn flag_names(row: &Spec) -> Vec<&'static str> {
         (flag::WRITE, "write"),
         (flag::READONLY, "readonly"),
         (flag::DENYOOM, "denyoom"),
+        (flag::EXTENSION, "module"),
         (flag::ADMIN, "admin"),
         (flag::PUBSUB, "pubsub"),
         (flag::NO_SCRIPT, "noscript"),
@@ -202,7 +203,11 @@ fn document(entries: Entries, entry: &Entry, reply: &mut Reply<'_>) {
     let row = entry.spec;
     reply.bulk(entry.full_name.as_bytes());
     reply.map(4 + usize::from(entry.subcommands > 0));
-    let fields = [("summary", row.summary), ("since", row.since), ("group", row.group.name())];
+    let fields = [
+        ("summary", row.summary),
+        ("since", row.since),
+        ("group", row.group_name(entry.full_name)),
+    ];
     for (name, value) in fields {
         reply.bulk(name.as_bytes());
         reply.bulk(value.as_bytes());
@@ -228,7 +233,9 @@ pub(super) fn list(
     let keep: Box<dyn Fn(&Entry) -> bool> = match (args.len(), by) {
         (2, _) => Box::new(|_| true),
         (5, Some(_)) if !args.is(2, "FILTERBY") => return Err(Error::SYNTAX),
-        (5, Some(_)) if args.is(3, "MODULE") => Box::new(|_| false),
+        (5, Some(_)) if args.is(3, "MODULE") => {
+            Box::new(|entry| entry.extension().is_some_and(|it| args.is(4, it.module)))
+        }
         (5, Some(category)) if args.is(3, "ACLCAT") => Box::new(move |entry: &Entry| {
             let mut names = categories(entry).into_iter();
             names.any(|name| name.as_bytes().eq_ignore_ascii_case(category))

@@ -6,10 +6,10 @@ use super::row::Walk;
 use super::slot_scan::SlotScan;
 use super::types::elements::{NOT_HASH, scan_cursor};
 use super::walk::{Collect, KeyScan, Position, Random, at_once};
-use crate::collections::Object;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
-use crate::store::{Access, Classes, Expiry, Form, Keyspace, ScanCursor, Str, Value};
+use crate::store::AnyObject;
+use crate::store::{Access, Classes, Expiry, Form, Keyspace, ScanCursor, Str, ValueRef};
 use bytes::Bytes;
 
 /// The integers that Redis shares among keys, and the reference count that it reports for them.
@@ -143,7 +143,7 @@ pub(super) fn check_copy(args: Args<'_>) -> Result<(), Error> {
 /// A copy of a value.
 enum Copied {
     Str(Bytes, Form),
-    Collection(Object),
+    Object(AnyObject),
 }
 
 pub(super) fn copy(
@@ -166,13 +166,14 @@ pub(super) fn copy(
     cx.keyspace.db = target_db;
     let is_free = replace || !cx.keyspace.contains(target);
     cx.keyspace.db = source_db;
-    let found = cx.keyspace.view(source, Access::Read).filter(|_| is_free).map(|view| {
+    let found = cx.keyspace.inspect(source, Access::Read).filter(|_| is_free).map(|view| {
         let copy = match view.value {
-            Value::Str(string) if is_small_integer(&string, view.form) => {
+            ValueRef::Str(string) if is_small_integer(&string, view.form) => {
                 Copied::Str(view.copy(string), Form::Single)
             }
-            Value::Str(string) => Copied::Str(view.copy(string), view.form),
-            Value::Collection(collection) => Copied::Collection(collection.to_object()),
+            ValueRef::Str(string) => Copied::Str(view.copy(string), view.form),
+            ValueRef::Collection(collection) => Copied::Object(collection.to_object().into()),
+            ValueRef::Extension(extension) => Copied::Object(extension.into()),
         };
         (copy, view.charged, view.expires_at)
     });
@@ -186,8 +187,8 @@ pub(super) fn copy(
                     let expiry = expires_at.map_or(Expiry::Never, Expiry::At);
                     cx.keyspace.put_as(target, (&value).into(), expiry, form)
                 }
-                Copied::Collection(object) => {
-                    cx.keyspace.put_object(target, object, expires_at.unwrap_or(0))
+                Copied::Object(object) => {
+                    cx.keyspace.put_any(target, object, expires_at.unwrap_or(0))
                 }
             };
             room.and_then(put).map(|()| true)
@@ -292,10 +293,11 @@ pub(super) fn randomkey(
 }
 
 /// Returns the encoding that Redis would use for a value, for OBJECT ENCODING.
-pub(super) fn encoding(value: Value<'_>, form: Form) -> &'static str {
+pub(super) fn encoding(value: ValueRef<'_>, form: Form) -> &'static str {
     let bytes = match value {
-        Value::Str(bytes) => bytes,
-        Value::Collection(collection) => return collection.encoding(),
+        ValueRef::Str(bytes) => bytes,
+        ValueRef::Collection(collection) => return collection.encoding(),
+        ValueRef::Extension(_) => return "raw",
     };
     match form {
         Form::Raw => "raw",
@@ -317,7 +319,7 @@ pub(super) fn object_encoding(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    match cx.keyspace.view(args.at(2), Access::Inspect) {
+    match cx.keyspace.inspect(args.at(2), Access::Inspect) {
         Some(view) => reply.bulk(encoding(view.value, view.form).as_bytes()),
         None => reply.null(),
     }
@@ -332,7 +334,7 @@ pub(super) fn object_refcount(
     let budget = cx.keyspace.store().map(|store| (store.budget.limit(), store.budget.policy()));
     // With a memory limit, Redis does not share integers under these policies: each object stores its own access data.
     let shares = budget.is_none_or(|(limit, policy)| limit == 0 || !policy.observes_keys());
-    match cx.keyspace.view(args.at(2), Access::Inspect) {
+    match cx.keyspace.inspect(args.at(2), Access::Inspect) {
         Some(view) => {
             let is_small = |bytes: Str<'_>| is_small_integer(&bytes, view.form);
             let is_shared = shares && view.value.string().is_ok_and(is_small);

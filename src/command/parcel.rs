@@ -5,12 +5,12 @@
 
 use super::admin::larder::number;
 use super::row::Context;
-use crate::collections::{Collection, Kind};
-use crate::dump::{Assembly, Decoded, Limits, append_part};
+use crate::collections::Collection;
+use crate::dump::{Assembly, Limits, OwnedValue, append_part};
 use crate::journal::shifted;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
-use crate::store::{Access, Expiry, Form, Keyspace, Value, View};
+use crate::store::{Access, Expiry, Form, KeyView, Keyspace, ValueRef};
 use bytes::{Buf, BufMut, Bytes};
 
 const DAMAGED: Error = Error::new("ERR Bad data format");
@@ -29,7 +29,7 @@ struct Header {
     frequency: Option<u8>,
 }
 
-fn pack(view: &View<'_>, frequency: Option<u8>, now: u64) -> Bytes {
+fn pack(view: &KeyView<'_>, frequency: Option<u8>, now: u64) -> Bytes {
     let mut parcel = Vec::new();
     parcel.put_u64(now);
     parcel.put_u64(view.expires_at.unwrap_or(0));
@@ -43,7 +43,7 @@ fn pack(view: &View<'_>, frequency: Option<u8>, now: u64) -> Bytes {
 /// Returns the parcel of a key, if it exists.
 pub(crate) fn parcel_of(keyspace: &mut Keyspace<'_>, key: &[u8]) -> Option<Bytes> {
     let now = keyspace.now;
-    keyspace.view(key, Access::Measure).map(|view| pack(&view, None, now))
+    keyspace.inspect(key, Access::Measure).map(|view| pack(&view, None, now))
 }
 
 fn unpack(mut parcel: &[u8]) -> Option<(Header, &[u8])> {
@@ -58,10 +58,11 @@ fn unpack(mut parcel: &[u8]) -> Option<(Header, &[u8])> {
 }
 
 /// Returns the string or element that FETCH asks for, if the value is of the right type and has it.
-fn element(value: Value<'_>, what: &[u8], name: &[u8], now: u64) -> Option<Bytes> {
+fn element(value: ValueRef<'_>, what: &[u8], name: &[u8], now: u64) -> Option<Bytes> {
     let collection = match value {
-        Value::Str(string) => return (what == b"STRING").then(|| string.to_bytes()),
-        Value::Collection(collection) => collection,
+        ValueRef::Str(string) => return (what == b"STRING").then(|| string.to_bytes()),
+        ValueRef::Collection(collection) => collection,
+        ValueRef::Extension(_) => return None,
     };
     let found = match (what, collection) {
         (b"FIELD", Collection::Hash(hash)) => hash.get(name, now).map(|entry| entry.value),
@@ -87,7 +88,7 @@ pub(super) fn fetch(
         (b"KEY" | b"TYPE" | b"LEFT" | b"RIGHT", 5) | (b"MEMBER", 6) => Access::Measure,
         _ => return Err(Error::SYNTAX),
     };
-    let Some(view) = cx.keyspace.view(args.at(2), access) else {
+    let Some(view) = cx.keyspace.inspect(args.at(2), access) else {
         reply.null();
         return Ok(());
     };
@@ -100,10 +101,7 @@ pub(super) fn fetch(
         (found.as_ref().map_or(0, Bytes::len), found.filter(|found| fits(found.len())))
     };
     reply.array(3);
-    reply.simple(match view.value {
-        Value::Str(_) => Kind::String.name(),
-        Value::Collection(collection) => collection.kind().name(),
-    });
+    reply.simple(view.value.kind().name());
     reply.int(bytes as i64);
     match content {
         Some(content) => reply.bulk_shared(&content),
@@ -129,12 +127,12 @@ pub(super) fn put(
     cx.keyspace.make_room(key.len() + value.bytes())?;
     match value {
         _ if (1..=cx.now()).contains(&expires_at) => _ = cx.keyspace.remove(key),
-        Decoded::Str(string) => {
+        OwnedValue::Str(string) => {
             let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
             let form = if string.len() > Form::EMBEDDED_MAX { Form::Natural } else { header.form };
             cx.keyspace.put_as(key, (&string).into(), expiry, form)?;
         }
-        Decoded::Object(object) => cx.keyspace.put_object(key, object, expires_at)?,
+        OwnedValue::Object(object) => cx.keyspace.put_any(key, object, expires_at)?,
     }
     if header.frequency.is_some() {
         cx.keyspace.note_uses(key, None, header.frequency);

@@ -69,7 +69,8 @@ pub(crate) fn make_room(
 #[inline]
 pub(crate) fn adds_elements(spec: &Spec) -> bool {
     use Group::{Geo, Hash, List, Set, SortedSet, Stream};
-    matches!(spec.group, List | Set | Hash | SortedSet | Stream | Geo)
+    (matches!(spec.group, List | Set | Hash | SortedSet | Stream | Geo)
+        || spec.has(flag::EXTENSION))
         && spec.keys.is_one()
         && spec.has(flag::DENYOOM)
 }

@@ -11,7 +11,7 @@ use super::scripting::{functions, libraries, scripts, trial};
 use super::sentinel;
 use super::types::streams::{self, deleting, groups, info, read};
 use super::types::strings::{compare, fills, lcs, numbers, set};
-use super::types::{bitfield, bits};
+use super::types::{bitfield, bits, bloom, json};
 use super::types::{blocking, sort};
 use super::types::{geo, geo_search, hyperloglog, lists};
 use super::types::{hash_expiry, hashes, sets, strings};
@@ -144,6 +144,12 @@ const ZERO: &[u8] = b":0\r\n";
 /// Returns a command whose keys are in one slot.
 const fn keyed(about: About, group: Group, keys: Keys, handler: Handler) -> Command {
     row(about, group, keys, Route::OneSlot, Lock::Keys, handler)
+}
+
+/// Returns a command for one key of a registered type.
+const fn of_extension(about: About, handler: Handler) -> Command {
+    let command = keyed(about, Group::Generic, Keys::ONE, handler);
+    Command { spec: Spec { flags: command.spec.flags | EXTENSION, ..command.spec }, ..command }
 }
 
 /// Returns a command that is split by key.
@@ -317,6 +323,10 @@ const fn help(group: Group) -> Command {
 /// The streams of XREAD, and those of XREADGROUP.
 const STREAMS: Keys = Keys::new(&[KeyRange::Half("STREAMS", 1)]);
 const STREAMS_OF_GROUP: Keys = Keys::new(&[KeyRange::Half("STREAMS", 4)]);
+
+/// Keys that are each followed by a path and a value.
+const TRIPLES: Keys = Keys::new(&[KeyRange::At { first: 1, last: -1, step: 3 }]);
+const SUBCOMMAND_TRIPLES: Keys = Keys::new(&[KeyRange::At { first: 2, last: -1, step: 3 }]);
 
 /// Every command, by group.
 #[rustfmt::skip]
@@ -512,6 +522,47 @@ pub static COMMANDS: &[Command] = &[
     on(&[MERGE, GET], keyed(("pfmerge", -2, WRITE | DENYOOM, "2.8.9", "destkey [sourcekey [sourcekey ...]]", "Merges HyperLogLogs into another one."), Group::HyperLogLog, Keys::FIRST_AND_REST, hyperloglog::pfmerge)),
     local(("pfselftest", 1, ADMIN, "2.8.9", "", "Checks the estimates of HyperLogLogs."), Group::HyperLogLog, hyperloglog::pfselftest),
 
+    on(&[EXTEND], growing(of_extension(("json.arrappend", -4, WRITE | DENYOOM | VALUE, "8.0.0", "key path value [value ...]", "Appends values to arrays."), json::change::arrappend), json::set::growth)),
+    on(&[GET], of_extension(("json.arrindex", -4, READONLY | VALUE, "8.0.0", "key path value [start [stop]]", "Returns the first position of a value in arrays."), json::inspect::arrindex)),
+    on(&[EXTEND], growing(of_extension(("json.arrinsert", -5, WRITE | DENYOOM | VALUE, "8.0.0", "key path index value [value ...]", "Inserts values into arrays, before an index."), json::change::arrinsert), json::set::growth)),
+    on(&[GET], of_extension(("json.arrlen", -2, READONLY | VALUE, "8.0.0", "key [path]", "Returns the lengths of arrays."), json::inspect::arrlen)),
+    on(&[TAKE], of_extension(("json.arrpop", -2, WRITE | VALUE, "8.0.0", "key [path [index]]", "Removes and returns an element of arrays, by default the last."), json::change::arrpop)),
+    on(&[ERASE], of_extension(("json.arrtrim", 5, WRITE | VALUE, "8.0.0", "key path start stop", "Keeps only a range of the elements of arrays."), json::change::arrtrim)),
+    on(&[ERASE], of_extension(("json.clear", -2, WRITE, "8.0.0", "key [path]", "Empties arrays and objects, and sets numbers to 0."), json::change::clear)),
+    container(("json.debug", -2, EXTENSION, "8.0.0", "subcommand", "Describes how documents are stored."), Group::Generic, introspect::help, &[
+        local(("help", 2, EXTENSION | ANYTIME, "8.0.0", "", "Lists the subcommands."), Group::Generic, introspect::help),
+        on(&[GET], keyed(("memory", -3, EXTENSION | READONLY | VALUE, "8.0.0", "key [path]", "Returns the bytes that values take without compression."), Group::Generic, Keys::SUBCOMMAND, json::inspect::memory)),
+    ]),
+    on(&[ERASE], of_extension(("json.del", -2, WRITE, "8.0.0", "key [path]", "Removes values, by default the whole document."), json::change::del)),
+    on(&[ERASE], of_extension(("json.forget", -2, WRITE, "8.0.0", "key [path]", "The same as JSON.DEL."), json::change::del)),
+    on(&[GET], of_extension(("json.get", -2, READONLY | VALUE, "8.0.0", "key [INDENT indent] [NEWLINE newline] [SPACE space] [path [path ...]]", "Returns a document, or the values at paths, as JSON."), json::get::get)),
+    on(&[ALTER], growing(of_extension(("json.merge", -4, WRITE | DENYOOM, "8.0.0", "key path value", "Applies a merge patch: its members replace those of the document, and null removes one."), json::set::merge), json::set::growth)),
+    on(&[GET], split(("json.mget", -3, EXTENSION | READONLY, "8.0.0", "key [key ...] path", "Returns the values at a path in several documents."), Group::Generic, Keys::ALL_BUT_LAST, Merge::ByKey, json::get::mget)),
+    on(&[ALTER], growing(keyed(("json.mset", -4, EXTENSION | WRITE | DENYOOM, "8.0.0", "key path value [key path value ...]", "Sets values in several documents: all of them, or none."), Group::Generic, TRIPLES, json::set::mset), json::set::mset_growth)),
+    on(&[MODIFY], of_extension(("json.numincrby", 4, WRITE | VALUE, "8.0.0", "key path value", "Adds to numbers."), json::change::numincrby)),
+    on(&[MODIFY], of_extension(("json.nummultby", 4, WRITE | VALUE, "8.0.0", "key path value", "Multiplies numbers."), json::change::nummultby)),
+    on(&[MODIFY], of_extension(("json.numpowby", 4, WRITE | VALUE, "8.0.0", "key path value", "Raises numbers to a power."), json::change::numpowby)),
+    on(&[GET], of_extension(("json.objkeys", -2, READONLY | VALUE, "8.0.0", "key [path]", "Returns the names of the members of objects."), json::inspect::objkeys)),
+    on(&[GET], of_extension(("json.objlen", -2, READONLY | VALUE, "8.0.0", "key [path]", "Returns the numbers of members of objects."), json::inspect::objlen)),
+    on(&[GET], of_extension(("json.resp", -2, READONLY | VALUE, "8.0.0", "key [path]", "Returns values as nested arrays instead of JSON."), json::get::resp)),
+    on(&[ALTER], growing(of_extension(("json.set", -4, WRITE | DENYOOM, "8.0.0", "key path value [NX | XX] [FPHA <BF16 | FP16 | FP32 | FP64>]", "Sets a document, or the values at a path; the TTL stays."), json::set::set), json::set::growth)),
+    on(&[EXTEND], growing(of_extension(("json.strappend", -3, WRITE | DENYOOM | VALUE, "8.0.0", "key [path] value", "Appends to strings."), json::change::strappend), json::set::growth)),
+    on(&[GET], of_extension(("json.strlen", -2, READONLY | VALUE, "8.0.0", "key [path]", "Returns the lengths of strings, in bytes."), json::inspect::strlen)),
+    on(&[MODIFY], of_extension(("json.toggle", 3, WRITE | VALUE, "8.0.0", "key path", "Negates booleans."), json::change::toggle)),
+    on(&[GET], of_extension(("json.type", -2, READONLY | VALUE, "8.0.0", "key [path]", "Returns the types of values."), json::inspect::type_of)),
+
+    on(&[EXTEND], growing(of_extension(("bf.add", 3, WRITE | DENYOOM | BRIEF, "8.0.0", "key item", "Adds an item to a Bloom filter, creating it if needed."), bloom::add), bloom::add_growth)),
+    on(&[GET], of_extension(("bf.card", 2, READ, "8.0.0", "key", "Returns the number of items that were added to a Bloom filter."), bloom::card)),
+    on(&[GET], of_extension(("bf.debug", 2, READONLY | VALUE, "8.0.0", "key", "Describes the layers of a Bloom filter."), bloom::debug)),
+    on(&[GET], of_extension(("bf.exists", 3, READONLY | BRIEF, "8.0.0", "key item", "Returns whether a Bloom filter may have an item."), bloom::exists)),
+    on(&[GET], of_extension(("bf.info", -2, READ, "8.0.0", "key [CAPACITY | SIZE | FILTERS | ITEMS | EXPANSION]", "Returns the capacity, size and number of items of a Bloom filter."), bloom::info)),
+    on(&[EXTEND], growing(of_extension(("bf.insert", -4, WRITE | DENYOOM | VALUE, "8.0.0", "key [CAPACITY capacity] [ERROR error-rate] [EXPANSION expansion] [NOCREATE] [NONSCALING] ITEMS item [item ...]", "Adds items to a Bloom filter, creating it with these options if needed."), bloom::insert), bloom::insert_growth)),
+    on(&[ALTER], growing(of_extension(("bf.loadchunk", 4, WRITE | DENYOOM, "8.0.0", "key iterator data", "Restores a part of a Bloom filter that BF.SCANDUMP has returned."), bloom::loadchunk), bloom::loadchunk_growth)),
+    on(&[EXTEND], growing(of_extension(("bf.madd", -3, WRITE | DENYOOM | VALUE, "8.0.0", "key item [item ...]", "Adds items to a Bloom filter, creating it if needed."), bloom::madd), bloom::add_growth)),
+    on(&[GET], of_extension(("bf.mexists", -3, READONLY | VALUE, "8.0.0", "key item [item ...]", "Returns for each item whether a Bloom filter may have it."), bloom::mexists)),
+    on(&[EXTEND], growing(of_extension(("bf.reserve", -4, UPDATE, "8.0.0", "key error-rate capacity [EXPANSION expansion] [NONSCALING]", "Creates a Bloom filter for a number of items."), bloom::reserve), bloom::reserve_growth)),
+    on(&[GET], of_extension(("bf.scandump", 3, READONLY | VALUE, "8.0.0", "key iterator", "Returns the next part of a Bloom filter, beginning with the iterator 0."), bloom::scandump)),
+
     on(&[GET, PUT], apart(keys::check_copy, ZERO, growing(keyed(("copy", -3, WRITE | NAMES_DB | DENYOOM, "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copies a value to another key."), Group::Generic, Keys::TWO, keys::copy), keys::copy_growth))),
     on(&[REMOVE], split(("del", -2, WRITE | BY_KEY | AGG_SUM, "1.0.0", "key [key ...]", "Deletes keys."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
     on(&[GET], keyed(("dump", 2, READONLY | VALUE | ANY_OUTPUT, "2.6.0", "key", "Returns a value in the format of Redis's snapshots, for RESTORE."), Group::Generic, Keys::ONE, dump::dump)),
@@ -641,9 +692,9 @@ pub static COMMANDS: &[Command] = &[
         each(("stats", 2, ANY_OUTPUT | TO_SHARDS | AGG_SPECIAL, "4.0.0", "", "Returns what memory is used for."), Group::Server, Route::AllNodes(Merge::Fields), server::memory_stats),
         on(&[LOOK], keyed(("usage", -3, READONLY, "4.0.0", "key [SAMPLES count]", "Returns the bytes that a key takes."), Group::Server, Keys::SUBCOMMAND, server::memory_usage)),
     ]),
-    container(("module", -2, 0, "4.0.0", "subcommand", "Modules: there are none."), Group::Server, introspect::help, &[
+    container(("module", -2, 0, "4.0.0", "subcommand", "Modules: none can be loaded."), Group::Server, introspect::help, &[
         help(Group::Server),
-        local(("list", 2, ADMIN | NO_SCRIPT | ANY_ORDER, "4.0.0", "", "Lists the modules: none."), Group::Server, server::module_list),
+        local(("list", 2, ADMIN | NO_SCRIPT | ANY_ORDER, "4.0.0", "", "Lists the modules of Redis whose commands are built in."), Group::Server, server::module_list),
     ]),
     local(("sync", 1, ADMIN | READS_ALL | NO_ASYNC_LOADING | NO_MULTI | NO_SCRIPT | BARRIER | EXPORTS, "1.0.0", "", "Sends all keys as an RDB file, for `redis-cli --rdb`. Refuses replicas."), Group::Server, export::refuse),
     local(("psync", -3, ADMIN | READS_ALL | NO_ASYNC_LOADING | NO_MULTI | NO_SCRIPT, "2.8.0", "replicationid offset", "Refuses a replica, since changes are not sent."), Group::Server, export::refuse),
@@ -770,6 +821,7 @@ pub static COMMANDS: &[Command] = &[
         local(("lost", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "keys", "Reports how many keys of slots are lost because this node had no memory for their copies."), Group::Cluster, import::lost),
         // Without WRITE, the journal records the value instead of the last piece.
         on(&[PUT], keyed(("piece", -6, ADMIN | MAY_REPLICATE | NO_MULTI | NO_SCRIPT, "7.4.0", "key number bytes <MORE | PART | LAST deadline idle-seconds>", "Takes a piece of a large value during an import, and stores the value after the last one."), Group::Generic, Keys::SUBCOMMAND, intake::piece)),
+        on(&[GET], keyed(("check-json", -5, ADMIN | READONLY | NO_SCRIPT, "7.4.0", "key path value [key path value ...]", "Checks a node's share of a JSON.MSET across nodes, and changes nothing."), Group::Generic, SUBCOMMAND_TRIPLES, json::set::check_mset)),
         on(&[GET], keyed(("fetch", -5, ADMIN | READONLY | VALUE | NO_SCRIPT, "7.4.0", "key bytes <KEY | VALUE | TYPE | STRING | LEFT | RIGHT | FIELD field | MEMBER member>", "Returns what a coordinator needs of a key for a command across nodes, unless it takes more bytes than this."), Group::Generic, Keys::SUBCOMMAND, parcel::fetch)),
         on(&[PUT], growing(keyed(("put", 4, ADMIN | WRITE | DENYOOM | NO_SCRIPT, "7.4.0", "key parcel", "Sets a key to a value that FETCH has returned, with its TTL."), Group::Generic, Keys::SUBCOMMAND, parcel::put), parcel::put_growth)),
         local(("protected", -3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "epoch [SYNC | LOG | STANDBY-LOG]", "Counts the slots of that table which this node serves with a standby in sync, or with logs. Coordinators send it for WAIT and WAITAOF."), Group::Cluster, replicas::protected),

@@ -3,14 +3,17 @@
 pub(super) mod bitfield;
 pub(super) mod bits;
 pub(super) mod blocking;
+pub(super) mod bloom;
 mod combine;
 pub(super) mod elements;
 mod extended;
+pub(super) mod extensions;
 pub(super) mod geo;
 pub(super) mod geo_search;
 pub(super) mod hash_expiry;
 pub(super) mod hashes;
 pub(super) mod hyperloglog;
+pub(super) mod json;
 pub(super) mod lists;
 pub(super) mod sets;
 pub(super) mod sort;

@@ -3,7 +3,7 @@
 use super::index::Index;
 use super::options::int;
 use super::row::Context;
-use crate::acl::{self, CATEGORIES, Change, DEFAULT, Selector, hex};
+use crate::acl::{self, Change, DEFAULT, Selector, all_categories, hex};
 use crate::config::{NewChannels, Setting, read_text};
 use crate::durable::Draft;
 use crate::resp::renames::{Name, RENAMES};
@@ -200,11 +200,12 @@ pub(super) fn cat(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let Some(name) = optional(args)? else {
-        strings(reply, CATEGORIES.iter());
+        strings(reply, all_categories().iter());
         return Ok(());
     };
     let unknown = || Error::from_parts(&[b"ERR Unknown category '", name, b"'"]);
-    let category = CATEGORIES.iter().find(|known| args.is(2, known)).ok_or_else(unknown)?;
+    let category =
+        all_categories().into_iter().find(|known| args.is(2, known)).ok_or_else(unknown)?;
     strings(reply, acl::members(cx.server.commands, category).iter().map(|entry| entry.full_name));
     Ok(())
 }

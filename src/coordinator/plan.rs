@@ -218,6 +218,8 @@ pub(super) fn split(
             words.extend(args.from(first + total * step));
             encode(request.buffer(), words.into_iter());
         } else {
+            // The path of JSON.MGET follows its keys.
+            indexes.extend(first + total * step..args.len());
             args.forward_some(&indexes, &mut request);
         }
         Part { keys: ordinals, ..Part::new(node, db, request) }

@@ -1,11 +1,11 @@
 //! Clones of values that are encoded later.
 
-use super::Decoded;
-use crate::store::{Compressed, LazyValue, Value};
+use super::OwnedValue;
+use crate::store::{Compressed, LazyValue, ValueRef};
 
 /// A clone of a value, to be decompressed and encoded after its shard is unlocked. A large one shares its memory.
 pub(crate) enum Frozen {
-    Plain(Decoded),
+    Plain(OwnedValue),
     Compressed(Compressed),
 }
 
@@ -17,7 +17,7 @@ impl Frozen {
         }
     }
 
-    pub(crate) fn open(self) -> Decoded {
+    pub(crate) fn open(self) -> OwnedValue {
         match self {
             Frozen::Plain(value) => value,
             Frozen::Compressed(compressed) => cloned(compressed.open(&mut Vec::new())),
@@ -25,9 +25,10 @@ impl Frozen {
     }
 }
 
-fn cloned(value: Value<'_>) -> Decoded {
+fn cloned(value: ValueRef<'_>) -> OwnedValue {
     match value {
-        Value::Str(string) => Decoded::Str(string.to_bytes()),
-        Value::Collection(collection) => Decoded::Object(collection.to_object()),
+        ValueRef::Str(string) => OwnedValue::Str(string.to_bytes()),
+        ValueRef::Collection(collection) => OwnedValue::Object(collection.to_object().into()),
+        ValueRef::Extension(extension) => OwnedValue::Object(extension.into()),
     }
 }

@@ -14,6 +14,7 @@
 //! | 3, hash | Name, value, and the deadline as a number: milliseconds since 1970, or 0 for none. |
 //! | 4, sorted set | Member, and the score: the 8 bytes of a double, the lowest first. |
 //! | 5, stream | The records that `portions/streams.rs` describes. |
+//! | 16 + the number of a registered type | What its `write_portion` appends: see `encoding.rs` in its folder. |
 
 mod assembly;
 mod streams;
@@ -24,9 +25,9 @@ mod tests;
 pub(crate) use assembly::Assembly;
 
 use super::scalars::{number, string};
-use super::{Decoded, Unreadable};
+use super::{OwnedValue, Unreadable};
 use crate::collections::Collection;
-use crate::store::Value;
+use crate::store::ValueRef;
 use bytes::Bytes;
 
 const STRING: u8 = 0;
@@ -35,6 +36,7 @@ const SET: u8 = 2;
 const HASH: u8 = 3;
 const ZSET: u8 = 4;
 const STREAM: u8 = 5;
+const FIRST_EXTENSION: u8 = 16;
 /// OBJECT ENCODING reports an `intset` or a `listpack`. This also decides whether a sorted set keeps a score of -0.
 const COMPACT: u8 = 0x40;
 /// Another portion follows.
@@ -47,7 +49,7 @@ const PORTION_ELEMENTS: usize = 1024;
 
 /// The portions of a value. Dropping it frees the pages that no clone shares, which may take long.
 pub(crate) struct Portions {
-    value: Decoded,
+    value: OwnedValue,
     cursor: Cursor,
 }
 
@@ -81,18 +83,18 @@ impl Room {
 }
 
 impl Portions {
-    pub(crate) fn new(value: Decoded) -> Self {
+    pub(crate) fn new(value: OwnedValue) -> Self {
         Portions { value, cursor: Cursor::default() }
     }
 
     /// Returns whether the value is a string that is cheaper to share than to copy.
     pub(crate) fn is_long_string(&self) -> bool {
-        matches!(&self.value, Decoded::Str(bytes) if bytes.len() >= PORTION_BYTES / 2)
+        matches!(&self.value, OwnedValue::Str(bytes) if bytes.len() >= PORTION_BYTES / 2)
     }
 
     /// As [`Portions::next`], but the bytes of a string go to `tail`, without a copy.
     pub(crate) fn next_sharing(&mut self, out: &mut Vec<u8>, tail: &mut Bytes) -> bool {
-        let Decoded::Str(bytes) = &self.value else { return self.next(out) };
+        let OwnedValue::Str(bytes) = &self.value else { return self.next(out) };
         let Cursor { portion, at, .. } = &mut self.cursor;
         let has_more = bytes.len() - *at as usize > PORTION_BYTES;
         out.push(if has_more { STRING | MORE } else { STRING });
@@ -110,20 +112,23 @@ impl Portions {
 }
 
 /// Appends a whole value as a single portion.
-pub(crate) fn append_part(out: &mut Vec<u8>, value: Value<'_>) {
+pub(crate) fn append_part(out: &mut Vec<u8>, value: ValueRef<'_>) {
     write(out, value, &mut Cursor::default(), Room { end: usize::MAX, elements: usize::MAX });
 }
 
 /// Appends a portion. Returns whether more follow.
 #[inline]
-fn write(out: &mut Vec<u8>, value: Value<'_>, cursor: &mut Cursor, room: Room) -> bool {
+fn write(out: &mut Vec<u8>, value: ValueRef<'_>, cursor: &mut Cursor, room: Room) -> bool {
     let start = out.len();
     out.push(head(&value));
     number(out, cursor.portion);
     cursor.portion += 1;
     let has_more = match value {
-        Value::Str(bytes) => strings::write(out, &bytes, &mut cursor.at, room.end - start),
-        Value::Collection(collection) => elements(out, collection, cursor, room),
+        ValueRef::Str(bytes) => strings::write(out, &bytes, &mut cursor.at, room.end - start),
+        ValueRef::Collection(collection) => elements(out, collection, cursor, room),
+        ValueRef::Extension(extension) => {
+            extension.with_object(|it| it.write_portion(out, &mut cursor.at, room.end - start))
+        }
     };
     if has_more {
         out[start] |= MORE;
@@ -132,8 +137,14 @@ fn write(out: &mut Vec<u8>, value: Value<'_>, cursor: &mut Cursor, room: Room) -
 }
 
 /// Returns the first byte of a value's last portion.
-fn head(value: &Value<'_>) -> u8 {
-    let Value::Collection(collection) = value else { return STRING };
+fn head(value: &ValueRef<'_>) -> u8 {
+    let collection = match value {
+        ValueRef::Str(_) => return STRING,
+        ValueRef::Extension(extension) => {
+            return FIRST_EXTENSION + extension.extension_type().number;
+        }
+        ValueRef::Collection(collection) => collection,
+    };
     let kind = match collection {
         Collection::List(_) => LIST,
         Collection::Set(_) => SET,

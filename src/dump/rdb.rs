@@ -5,15 +5,19 @@
 
 mod extent;
 mod input;
+mod templates;
 
 use super::peek::Peek;
-use super::{CRC, VERSION_MAX, VERSION_VALKEY, kind};
+use super::{CRC, VERSION_MAX, VERSIONS_VALKEY, kind, modules};
 use extent::Extent;
 use input::Input;
 use std::fmt;
 use std::io;
+use templates::Templates;
 
-/// What stands in place of the type of a value. Valkey uses the first for a slot that it is importing.
+/// What stands in place of the type of a value. Valkey uses the first for a command that has changed a saved key, and
+/// the second for a slot that it is importing.
+const TEMPLATE: u8 = 242;
 const KEY_METADATA: u8 = 243;
 const SLOT_SIZES: u8 = 244;
 const MODULE_DATA: u8 = 247;
@@ -26,6 +30,8 @@ const DEADLINE_S: u8 = 253;
 pub(super) const DATABASE: u8 = 254;
 pub(crate) const END: u8 = 255;
 
+/// The version and the checksum of a payload.
+const FOOTER_BYTES: usize = 10;
 /// The first version with a checksum.
 const VERSION_CHECKED: u16 = 5;
 
@@ -66,6 +72,8 @@ enum Fault {
     Invalid,
     Type(u8),
     SlotImport,
+    LaterCommand,
+    Compressed,
     Checksum,
     /// No valid end of the file follows a long value.
     NoEnd,
@@ -94,7 +102,7 @@ impl fmt::Display for Error {
             ),
             Fault::Version(magic) => write!(
                 f,
-                "its format is {magic}; Larder reads those of Redis up to 8.8 and of Valkey up to 9.1"
+                "its format is {magic}; Larder reads those of Redis up to 8.10 and of Valkey up to 9.2"
             ),
             Fault::Truncated => write!(f, "it is truncated or damaged: it ends {place}; {AGAIN}"),
             Fault::NoEnd => write!(f, "it is truncated or damaged {place}, or later; {AGAIN}"),
@@ -106,6 +114,8 @@ impl fmt::Display for Error {
             Fault::SlotImport => {
                 f.write_str("Valkey was importing slots when it wrote this; save it again afterwards")
             }
+            Fault::LaterCommand => f.write_str("Valkey wrote it for a replica without forking; import a file that SAVE has written"),
+            Fault::Compressed => f.write_str("Valkey has compressed it as a whole; save it again after CONFIG SET rdbcompression yes"),
             Fault::Checksum => write!(f, "it is damaged: its checksum is wrong; {AGAIN}"),
         }
     }
@@ -118,6 +128,7 @@ pub(crate) struct Reader<R> {
     input: Input<R>,
     version: u16,
     db: u64,
+    templates: Templates,
     /// The key whose value is being read.
     key: Option<Vec<u8>>,
 }
@@ -125,7 +136,13 @@ pub(crate) struct Reader<R> {
 impl<R: Peek> Reader<R> {
     /// Reads the head of a file.
     pub(crate) fn new(source: R) -> Result<Self, Error> {
-        let mut reader = Reader { input: Input::new(source), version: 0, db: 0, key: None };
+        let mut reader = Reader {
+            input: Input::new(source),
+            version: 0,
+            db: 0,
+            templates: Templates::default(),
+            key: None,
+        };
         reader.version = reader.head().map_err(|fault| reader.locate(fault))?;
         reader.input.has_checksum = reader.version >= VERSION_CHECKED;
         Ok(reader)
@@ -147,33 +164,38 @@ impl<R: Peek> Reader<R> {
 
     fn head(&mut self) -> Result<u16, Fault> {
         let magic = self.input.array::<9>()?;
+        if magic.starts_with(b"VCS") {
+            return Err(Fault::Compressed);
+        }
         let magic = str::from_utf8(&magic).map_err(|_| Fault::NotRdb)?;
         let after = |name| magic.strip_prefix(name)?.parse::<u16>().ok();
         match (after("REDIS"), after("VALKEY")) {
-            (Some(version @ 1..=VERSION_MAX), _) | (_, Some(version @ VERSION_VALKEY)) => {
-                Ok(version)
-            }
+            (Some(version @ 1..=VERSION_MAX), _) => Ok(version),
+            (_, Some(version)) if VERSIONS_VALKEY.contains(&version) => Ok(version),
             (None, None) => Err(Fault::NotRdb),
             _ => Err(Fault::Version(magic.to_owned())),
         }
     }
 
     fn record(&mut self) -> Result<Option<Record>, Fault> {
-        let (input, is_valkey) = (&mut self.input, self.version == VERSION_VALKEY);
+        let (input, is_valkey) = (&mut self.input, VERSIONS_VALKEY.contains(&self.version));
         let (mut expires_at, mut idle_s, mut has_metadata) = (0, None, false);
         loop {
             input.forget();
             match input.byte()? {
+                TEMPLATE if is_valkey => return Err(Fault::LaterCommand),
+                TEMPLATE => self.templates.define(input)?,
                 KEY_METADATA if is_valkey => return Err(Fault::SlotImport),
                 KEY_METADATA => {
                     has_metadata = true;
-                    input.each(|input| input.pass(4).and_then(|()| extent::module(input)))?;
+                    input
+                        .each(|input| input.pass(4).and_then(|()| extent::module(input, false)))?;
                 }
                 SLOT_SIZES => input.numbers(3)?,
                 kind::LIBRARY => return Ok(Some(Record::Library(input.text()?))),
                 MODULE_DATA => {
-                    let name = module_name(input.number()?);
-                    return extent::module(input).map(|()| Some(Record::Module(name)));
+                    let name = modules::name(input.number()?);
+                    return extent::module(input, false).map(|()| Some(Record::Module(name)));
                 }
                 IDLE => idle_s = Some(input.number()?),
                 FREQUENCY => input.pass(1)?,
@@ -196,7 +218,12 @@ impl<R: Peek> Reader<R> {
                 kind => {
                     self.key = Some(input.text()?);
                     input.forget();
-                    let extent = extent::value(input, kind, is_valkey)?;
+                    let refers = !is_valkey
+                        && matches!(kind, kind::HASH_TEMPLATE | kind::HASH_TEMPLATE_LISTPACK);
+                    let resolved =
+                        refers.then(|| self.templates.resolve(input, kind)).transpose()?;
+                    let extent =
+                        if refers { Extent::Value } else { extent::value(input, kind, is_valkey)? };
                     let name = self.key.take().unwrap_or_default();
                     let payload = match extent {
                         // Old servers could save such keys, and all drop them when they load the file.
@@ -206,7 +233,10 @@ impl<R: Peek> Reader<R> {
                         }
                         Extent::Unsupported(what) => Err(what),
                         Extent::Value if has_metadata => Err("metadata of a module"),
-                        Extent::Value => Ok(payload(kind, input.take(), self.version)),
+                        Extent::Value => {
+                            let value = resolved.unwrap_or_else(|| with_type(kind, input.take()));
+                            Ok(payload(value, self.version))
+                        }
                     };
                     let key = Key { db: self.db, name, expires_at, idle_s, payload };
                     return Ok(Some(Record::Key(key)));
@@ -216,19 +246,18 @@ impl<R: Peek> Reader<R> {
     }
 }
 
-fn payload(kind: u8, mut value: Vec<u8>, version: u16) -> Vec<u8> {
-    value.reserve_exact(11);
+fn with_type(kind: u8, mut value: Vec<u8>) -> Vec<u8> {
+    value.reserve_exact(1 + FOOTER_BYTES);
     value.insert(0, kind);
+    value
+}
+
+fn payload(mut value: Vec<u8>, version: u16) -> Vec<u8> {
+    value.reserve_exact(FOOTER_BYTES);
     value.extend_from_slice(&version.to_le_bytes());
     let checksum = CRC.checksum(&value);
     value.extend_from_slice(&checksum.to_le_bytes());
     value
-}
-
-/// Returns the name in the id of a module's type: nine characters of six bits, before a version of ten.
-fn module_name(id: u64) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at)) as usize & 63])).collect()
 }
 
 /// Reads a file and decodes its values, for the fuzzer. Returns the number of valid ones, if the file is whole.
@@ -239,7 +268,7 @@ pub fn decode_file(file: &[u8]) -> Option<usize> {
     while let Some(record) = reader.next().ok()? {
         if let Record::Key(Key { payload: Ok(payload), .. }) = record {
             assert!(payload.capacity() <= 2 * file.len() + 1024);
-            valid += usize::from(super::decode(&payload, limits).is_ok());
+            valid += usize::from(super::decode_or_explain(&payload, limits).is_ok());
         }
     }
     Some(valid)

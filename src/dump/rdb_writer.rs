@@ -3,11 +3,11 @@
 pub(crate) use super::rdb::END;
 use super::rdb::{DATABASE, DEADLINE_MS, FIELD, FREQUENCY, IDLE};
 use super::scalars::{number, string};
-use super::{CRC, Decoded, Frozen, StreamFormat, kind, streams, write};
+use super::{CRC, Frozen, OwnedValue, StreamFormat, kind, streams, write};
 use crate::collections::hash::Entry;
 use crate::collections::{Collection, HashRef};
 use crate::resp::REDIS_VERSION;
-use crate::store::{Outline, Str, Value};
+use crate::store::{Outline, Str, ValueRef};
 use bytes::Bytes;
 use crc::{Digest, Table};
 
@@ -89,7 +89,7 @@ pub(crate) fn database(db: u8) -> Vec<u8> {
 }
 
 /// A key as it was at one moment. A large value shares its memory with the store, until that changes it.
-pub(crate) struct Record<V = Decoded> {
+pub(crate) struct Record<V = OwnedValue> {
     pub(crate) key: Bytes,
     pub(crate) expires_at: Option<u64>,
     value: V,
@@ -112,7 +112,7 @@ impl Record<Frozen> {
 
 impl Record {
     fn expiring_hash(&self) -> Option<HashRef<'_>> {
-        let Value::Collection(Collection::Hash(hash)) = self.value.value() else { return None };
+        let ValueRef::Collection(Collection::Hash(hash)) = self.value.value() else { return None };
         hash.next_expiry().map(|_| hash)
     }
 
@@ -164,7 +164,7 @@ impl Record {
         };
         match (self.value.value(), self.expiring_hash()) {
             (_, Some(hash)) => expiring_hash(out, hash, self.now, field_ttls, spill),
-            (Value::Str(long), _) if long.len() > PART_BYTES => {
+            (ValueRef::Str(long), _) if long.len() > PART_BYTES => {
                 out.push(kind::STRING);
                 number(out, long.len() as u64);
                 for part in long.chunks(PART_BYTES) {
@@ -172,7 +172,7 @@ impl Record {
                     spill(out);
                 }
             }
-            (Value::Collection(Collection::Stream(stream)), _) => {
+            (ValueRef::Collection(Collection::Stream(stream)), _) => {
                 let kind = if field_ttls.are_kept() { kind::STREAM_3 } else { kind::STREAM_2 };
                 has_mattered = streams::write_spilling(out, stream, (kind, format), spill);
             }
@@ -193,7 +193,7 @@ fn expiring_hash(
 ) {
     if field_ttls == FieldTtls::Redis {
         // Redis removes the expired ones itself.
-        return write::value_spilling(out, Value::Collection(Collection::Hash(hash)), spill);
+        return write::value_spilling(out, ValueRef::Collection(Collection::Hash(hash)), spill);
     }
     let has_ttls = field_ttls == FieldTtls::Valkey;
     out.push(if has_ttls { kind::VALKEY_HASH_EXPIRING } else { kind::HASH });

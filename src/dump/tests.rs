@@ -1,10 +1,12 @@
 //! Tests with payloads of redis-server, random payloads, and round trips.
 
 use super::*;
+use crate::collections::Object;
 use crate::collections::hash::Entry;
 use crate::collections::stream::Id;
 use crate::collections::{Collection, End, Hash, List, Set, Zset};
 use crate::store::Str;
+use crate::store::Value;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 

@@ -10,6 +10,10 @@ use crate::resp::parse_int;
 pub(super) const PLAIN: u64 = 1;
 /// A list node that is a listpack.
 const PACKED: u64 = 2;
+/// How the names of a hash stand before its values: in a listpack, or as strings after their number.
+pub(super) const NAMES_PACKED: u64 = 0;
+pub(super) const NAMES_PLAIN: u64 = 1;
+pub(super) const PATH_HASH: &str = "a path hash (PHSET)";
 /// Upper bound for the expiry times of fields.
 const EXPIRY_END: u64 = 1 << 48;
 
@@ -37,7 +41,7 @@ pub(super) fn object(kind: u8, reader: &mut Reader<'_>, limits: Limits) -> Resul
         kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
             Object::Stream(streams::read(kind, reader, limits.bytes)?.into())
         }
-        kind::MODULE => return Err(Refusal::Unsupported("a vector set or a value of a module")),
+        kind::HASH_NAMED | kind::HASH_NAMED_LISTPACK => Object::Hash(named(kind, reader, limits)?),
         kind::ARRAY => return Err(Refusal::Unsupported("an array (ARSET)")),
         _ => return Err(Unreadable::Content.into()),
     };
@@ -50,6 +54,9 @@ pub(super) fn of_valkey(
     reader: &mut Reader<'_>,
     limits: Limits,
 ) -> Result<Object, Refusal> {
+    if kind == kind::VALKEY_PATH_HASH {
+        return Err(Refusal::Unsupported(PATH_HASH));
+    }
     if kind != kind::VALKEY_HASH_EXPIRING {
         return Err(Unreadable::Content.into());
     }
@@ -173,6 +180,27 @@ fn hash<'a>(
         put(&mut hash, &field?, &value, 0, limits)?;
     }
     Ok(hash)
+}
+
+/// Reads a hash whose names all precede its values. A listpack of values begins with the id of a template.
+fn named(kind: u8, reader: &mut Reader<'_>, limits: Limits) -> Result<Hash, Unreadable> {
+    // A list takes little more memory than the names do in the payload.
+    let mut names = List::new();
+    match reader.number()? {
+        NAMES_PACKED => extend(&mut names, packed::listpack(&reader.string()?)?)?,
+        NAMES_PLAIN => extend(&mut names, reader.strings(1)?)?,
+        _ => return Err(Unreadable::Content),
+    }
+    let names = names.as_ref().iter(0..names.as_ref().len()).map(|name| Ok(Text::Slice(name)));
+    if kind == kind::HASH_NAMED {
+        return hash(names.flat_map(|name| [name, reader.string()]), limits);
+    }
+    let listpack = reader.string()?;
+    let mut values = packed::listpack(&listpack)?;
+    let mut next = || values.next().unwrap_or(Err(Unreadable::Content));
+    next()?;
+    let hash = hash(names.flat_map(|name| [name, next()]), limits)?;
+    if values.next().is_none() { Ok(hash) } else { Err(Unreadable::Content) }
 }
 
 /// Adds a field, which must be new. `expires_at` is 0 if it does not expire.

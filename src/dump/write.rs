@@ -1,48 +1,51 @@
 //! Writes values in formats that every redis-server since 7.0 can read.
 
 use super::scalars::{number, string};
-use super::{StreamFormat, kind, streams};
+use super::{StreamFormat, kind, modules, streams};
 use crate::collections::hash::Entry;
 use crate::collections::{Collection, HashRef};
-use crate::store::Value;
+use crate::store::ValueRef;
 
 /// Appends a value.
-pub(super) fn value(out: &mut Vec<u8>, value: Value<'_>) {
+pub(super) fn value(out: &mut Vec<u8>, value: ValueRef<'_>) {
     value_spilling(out, value, &mut |_| {});
 }
 
 /// Appends a value. After each element, `spill` may take what has been written.
 pub(super) fn value_spilling(
     out: &mut Vec<u8>,
-    value: Value<'_>,
+    value: ValueRef<'_>,
     spill: &mut impl FnMut(&mut Vec<u8>),
 ) {
     match value {
-        Value::Str(bytes) => {
+        ValueRef::Str(bytes) => {
             // Almost exactly the size of the payload, footer included.
             out.reserve_exact(bytes.len() + 20);
             out.push(kind::STRING);
             string(out, &bytes);
         }
-        Value::Collection(Collection::List(list)) => {
+        ValueRef::Extension(extension) => {
+            extension.with_object(|it| modules::write(out, it, spill))
+        }
+        ValueRef::Collection(Collection::List(list)) => {
             let len = begin(out, kind::LIST, list.len());
             list.iter(0..len).for_each(|element| {
                 string(out, element);
                 spill(out);
             });
         }
-        Value::Collection(Collection::Set(set)) => {
+        ValueRef::Collection(Collection::Set(set)) => {
             begin(out, kind::SET, set.len());
             set.iter().for_each(|member| {
                 string(out, member);
                 spill(out);
             });
         }
-        Value::Collection(Collection::Hash(hash)) => self::hash(out, hash, spill),
-        Value::Collection(Collection::Stream(stream)) => {
+        ValueRef::Collection(Collection::Hash(hash)) => self::hash(out, hash, spill),
+        ValueRef::Collection(Collection::Stream(stream)) => {
             streams::write_spilling(out, stream, (kind::STREAM_2, StreamFormat::Old), spill);
         }
-        Value::Collection(Collection::Zset(zset)) => {
+        ValueRef::Collection(Collection::Zset(zset)) => {
             let len = begin(out, kind::ZSET_2, zset.len());
             for (member, score) in zset.iter(0..len) {
                 string(out, member);

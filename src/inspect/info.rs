@@ -1,6 +1,7 @@
 //! The text of INFO, with the sections and fields that tools read.
 
 use crate::config::Setting;
+use crate::extensions::{MODULE_VERSION, TYPES};
 use crate::resp::REDIS_VERSION;
 use crate::state::{Client, Server, SyncPolicy, Topic};
 use crate::stats::{Stats, process};
@@ -66,7 +67,10 @@ pub(crate) fn render_with(
             "stats" => stats_section(server, node, keyspace, &mut body),
             "replication" => super::replication::section(server, &mut body),
             "cpu" => cpu_section(&mut body),
-            "modules" => Ok(()),
+            "modules" => TYPES.iter().try_for_each(|it| {
+                let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
+                write!(body, "module:name={},ver={MODULE_VERSION},{rest}\r\n", it.module)
+            }),
             "commandstats" => commandstats_section(server, &mut body),
             "errorstats" => errorstats_section(server, &mut body),
             "latencystats" => latencystats_section(server, &mut body),

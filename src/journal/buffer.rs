@@ -2,7 +2,7 @@
 
 use super::record::{self, Edit, Key, Metadata, Record};
 use crate::dump::{Frozen, append_part};
-use crate::store::{Change, DbSet, Outline, Value};
+use crate::store::{Change, DbSet, Outline, ValueRef};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -86,7 +86,7 @@ fn size_of_value(view: &Outline<'_>) -> usize {
 
 fn encode_value(out: &mut Vec<u8>, key: Key<'_>, view: &Outline<'_>) {
     match view.value.open(&mut Vec::new()) {
-        Value::Str(string) => Record::String(key, Metadata::of(view), &string).append(out),
+        ValueRef::Str(string) => Record::String(key, Metadata::of(view), &string).append(out),
         value => {
             Record::Value(key, Metadata::of(view), size_of_value(view) as u64).append(out);
             record::portion(out, |out| {

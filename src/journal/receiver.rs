@@ -5,7 +5,7 @@
 
 use super::record::{Damaged, Edit, Key, Metadata, Record};
 use crate::collections::Kind;
-use crate::dump::{Assembly, Decoded, Limits};
+use crate::dump::{Assembly, Limits, OwnedValue};
 use crate::store::{Error, Expiry, Hold, Insistence, Keyspace, Store, Str};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -166,8 +166,8 @@ impl Receiver {
         let Arriving { metadata, assembly, .. } = self.arriving.take().ok_or(Damaged)?;
         let value = assembly.finish().map_err(|_| Damaged)?;
         Ok(self.put(keyspace, key, (metadata, value.bytes()), |keyspace, at| match value {
-            Decoded::Str(string) => put_string(keyspace, key, (&string).into(), at),
-            Decoded::Object(object) => keyspace.put_object(key.name, object, at.unwrap_or(0)),
+            OwnedValue::Str(string) => put_string(keyspace, key, (&string).into(), at),
+            OwnedValue::Object(object) => keyspace.put_any(key.name, object, at.unwrap_or(0)),
         }))
     }
 

@@ -10,6 +10,7 @@ use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replic
 use crate::command::{self, Command, Copies, Found, Route, find, flag, renames, with_node};
 use crate::config::{BULK_BYTES_MAX, DebugAccess, Setting};
 use crate::resp::{Args, Error, Limits, Reply};
+use crate::spec::extension_of;
 use crate::stats::{Timestamp, WorkerStats};
 use std::any::Any;
 use std::cell::RefCell;
@@ -217,8 +218,9 @@ pub(super) fn dispatch<'a, S: Service>(
     found: Found,
     route_key: u64,
 ) -> Outcome {
-    let is_plain =
-        found.row.flags & (flag::EDITS | flag::BARRIER | flag::PROTECTED | flag::REPLICAS) == 0;
+    let is_plain = found.row.flags
+        & (flag::EDITS | flag::BARRIER | flag::PROTECTED | flag::REPLICAS | flag::EXTENSION)
+        == 0;
     let is_allowed = call.session.user.has_shortcut(found.id) && call.session.is_unbound();
     if !(is_plain && is_allowed && call.session.reply_mode == ReplyMode::On) {
         return check_and_dispatch(service, held, call, *args, found, route_key);
@@ -477,6 +479,11 @@ fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
         )))
     } else if !call.is_allowed(row) {
         Some(NO_DEBUG)
+    } else if row.has(flag::EXTENSION)
+        && let Some(Err(error)) =
+            extension_of(found.full_name).map(|it| call.server.check_level_of(it))
+    {
+        Some(error)
     } else if session.queue.is_some() && row.has(flag::NO_MULTI) {
         Some(NO_MULTI)
     } else if session.queue.is_some()

@@ -7,6 +7,7 @@ use crate::cluster::{ClusterHandle, ELECTION_MAX_MS, MemberState, NodeId, now_ms
 use crate::config::Setting;
 use crate::config::file::FILE;
 use crate::durable::deferred;
+use crate::extensions::ExtensionType;
 use crate::resp::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -116,6 +117,17 @@ impl Server {
     pub(crate) fn hides_failovers(&self) -> bool {
         self.metadata.level() >= 3
             && self.cluster_handle().is_some_and(|it| it.routes.borrow().has_pairs())
+    }
+
+    /// Refuses a type of values while the cluster may have members that cannot hold it.
+    pub(crate) fn check_level_of(&self, extension: &ExtensionType) -> Result<(), Error> {
+        if self.metadata.level() >= extension.level || self.cluster_handle().is_none() {
+            return Ok(());
+        }
+        Err(Error::from(format!(
+            "ERR {} values need feature level {}: when all members run this release, run `larder cluster upgrade`",
+            extension.category, extension.level
+        )))
     }
 
     /// Returns whether no election or takeover is to be expected, so that requests would wait in vain.

@@ -2,7 +2,7 @@
 
 use super::codec::CompressedRef;
 use super::error::Error;
-use super::value::{Form, Str, Value};
+use super::value::{Form, Str, Value, ValueRef, ValueType};
 use crate::collections::Kind;
 use bytes::Bytes;
 
@@ -32,7 +32,7 @@ pub enum Expiry {
     At(u64),
 }
 
-/// The value and metadata of a key.
+/// The value and metadata of a key, for code that knows only strings and collections.
 pub struct View<'a> {
     /// Its value.
     pub value: Value<'a>,
@@ -54,19 +54,23 @@ impl View<'_> {
     /// Returns a copy of its string, to be stored under another key. Large strings are shared, unless they have spare
     /// memory, for which only one key is charged.
     pub fn copy(&self, string: Str<'_>) -> Bytes {
-        if self.slack > 0 { Bytes::copy_from_slice(&string) } else { string.to_bytes() }
+        copy_string(string, self.slack)
     }
+}
+
+fn copy_string(string: Str<'_>, slack: usize) -> Bytes {
+    if slack > 0 { Bytes::copy_from_slice(&string) } else { string.to_bytes() }
 }
 
 /// A value as it is stored.
 #[derive(Clone, Copy)]
 pub(crate) enum LazyValue<'a> {
-    Plain(Value<'a>),
+    Plain(ValueRef<'a>),
     Compressed(CompressedRef<'a>),
 }
 
 impl<'a> LazyValue<'a> {
-    pub(crate) fn kind(self) -> Kind {
+    pub(crate) fn kind(self) -> ValueType {
         match self {
             LazyValue::Plain(value) => value.kind(),
             LazyValue::Compressed(compressed) => compressed.kind(),
@@ -83,7 +87,7 @@ impl<'a> LazyValue<'a> {
     }
 
     /// Returns the value, unless it is compressed.
-    pub(crate) fn plain(self) -> Option<Value<'a>> {
+    pub(crate) fn plain(self) -> Option<ValueRef<'a>> {
         match self {
             LazyValue::Plain(value) => Some(value),
             LazyValue::Compressed(_) => None,
@@ -91,7 +95,7 @@ impl<'a> LazyValue<'a> {
     }
 
     /// Returns the value, for which it may need a buffer.
-    pub(crate) fn open(self, buffer: &'a mut Vec<u8>) -> Value<'a> {
+    pub(crate) fn open(self, buffer: &'a mut Vec<u8>) -> ValueRef<'a> {
         match self {
             LazyValue::Plain(value) => value,
             LazyValue::Compressed(compressed) => {
@@ -102,23 +106,40 @@ impl<'a> LazyValue<'a> {
     }
 }
 
-/// A [`View`] for which nothing was decompressed.
+/// A value of any type with the metadata of its key. [`View`] describes the fields.
 #[derive(Clone, Copy)]
-pub(crate) struct Outline<'a> {
-    pub(crate) value: LazyValue<'a>,
+pub(crate) struct Described<V> {
+    pub(crate) value: V,
     pub(crate) expires_at: Option<u64>,
     pub(crate) idle_s: u64,
     pub(crate) frequency: Option<u8>,
     pub(crate) charged: usize,
     pub(super) slack: usize,
-    pub(super) form: Form,
+    pub(crate) form: Form,
 }
+
+/// A key whose value may still be compressed.
+pub(crate) type Outline<'a> = Described<LazyValue<'a>>;
+/// A key whose value can be read.
+pub(crate) type KeyView<'a> = Described<ValueRef<'a>>;
 
 impl Outline<'_> {
     /// Returns the view, given the decompressed value.
     #[inline]
-    pub(super) fn with(self, value: Value<'_>) -> View<'_> {
+    pub(super) fn with(self, value: ValueRef<'_>) -> KeyView<'_> {
         let Outline { expires_at, idle_s, frequency, charged, slack, form, .. } = self;
-        View { value, expires_at, idle_s, frequency, charged, slack, form }
+        KeyView { value, expires_at, idle_s, frequency, charged, slack, form }
+    }
+}
+
+impl<'a> KeyView<'a> {
+    /// See [`View::copy`].
+    pub(crate) fn copy(&self, string: Str<'_>) -> Bytes {
+        copy_string(string, self.slack)
+    }
+
+    pub(crate) fn core(self) -> View<'a> {
+        let KeyView { value, expires_at, idle_s, frequency, charged, slack, form } = self;
+        View { value: value.core(), expires_at, idle_s, frequency, charged, slack, form }
     }
 }

@@ -1,6 +1,6 @@
 //! Checks the invariants between the parts of a shard.
 
-use super::Value;
+use super::ValueRef;
 use super::arena::NONE;
 use super::order::list;
 use super::shard::{DbStats, Shard};
@@ -62,10 +62,10 @@ impl Shard {
                 saved += entries.full_charge(handle) as isize - entries.charge(handle) as isize;
             }
             let value = match entries.lazy(handle).open(&mut Vec::new()) {
-                Value::Str(string) => string.to_vec(),
-                Value::Collection(Collection::List(list)) => packed(list),
-                Value::Collection(Collection::Hash(fields)) => hash(fields.next_expiry()),
-                Value::Collection(_) => Vec::new(),
+                ValueRef::Str(string) => string.to_vec(),
+                ValueRef::Collection(Collection::List(list)) => packed(list),
+                ValueRef::Collection(Collection::Hash(fields)) => hash(fields.next_expiry()),
+                ValueRef::Collection(_) | ValueRef::Extension(_) => Vec::new(),
             };
             if let Some(name) = name(handle) {
                 if let Some(due) = self.next_upkeep(handle) {

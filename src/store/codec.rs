@@ -1,8 +1,8 @@
 //! Compressed values, and the zstd dictionaries that they refer to.
 
 use super::content::TypeByte;
-use super::value::Value;
-use crate::collections::Kind;
+use super::value::ValueRef;
+use super::value::ValueType;
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
@@ -167,7 +167,7 @@ pub(crate) struct CompressedRef<'a> {
 }
 
 impl CompressedRef<'_> {
-    pub(super) fn kind(self) -> Kind {
+    pub(super) fn kind(self) -> ValueType {
         self.what.kind()
     }
 
@@ -216,7 +216,7 @@ impl Compressed {
     }
 
     /// Decompresses it into a buffer.
-    pub(crate) fn open<'a>(&self, buffer: &'a mut Vec<u8>) -> Value<'a> {
+    pub(crate) fn open<'a>(&self, buffer: &'a mut Vec<u8>) -> ValueRef<'a> {
         self.as_ref().decompress(buffer);
         self.what.value(buffer)
     }

@@ -1,7 +1,8 @@
 //! The content of entries that will be written.
 
-use super::value::{Form, Str, Value};
+use super::value::{Form, Str, ValueRef, ValueType};
 use crate::collections::{Collection, Kind};
+use crate::extensions::{ExtensionRef, TYPES};
 
 /// An entry that will be written.
 #[derive(Clone, Copy)]
@@ -25,7 +26,7 @@ pub(super) enum Input<'a> {
         /// Kept for short strings only; long ones have a single form.
         form: Form,
     },
-    /// Bytes behind a type byte. They fit into a cell, unless they are compressed.
+    /// Bytes behind a type byte. They fit into a cell, unless they are compressed or those of an extension.
     Packed { what: TypeByte, bytes: &'a [u8] },
     /// A value already stored outside the cells, under this number.
     Placed(u32),
@@ -40,7 +41,9 @@ impl<'a> Input<'a> {
     /// Returns the input for a string or packed collection that is not compressed.
     pub(super) fn of_bytes(what: TypeByte, bytes: &'a [u8]) -> Self {
         match what.kind() {
-            Kind::String => Input::Str { value: Str::Slice(bytes), slack: 0, form: what.form() },
+            ValueType::Core(Kind::String) => {
+                Input::Str { value: Str::Slice(bytes), slack: 0, form: what.form() }
+            }
             _ => Input::Packed { what, bytes },
         }
     }
@@ -63,6 +66,8 @@ pub(super) struct TypeByte(pub(super) u8);
 
 impl TypeByte {
     const COMPRESSED: u8 = 0x80;
+    /// The type of all extensions. Their flags are the number of their registration.
+    const EXTENSION: u8 = 6;
 
     pub(super) fn is_compressed(self) -> bool {
         self.0 & Self::COMPRESSED != 0
@@ -75,13 +80,18 @@ impl TypeByte {
 
     /// Returns the value with these bytes.
     #[inline]
-    pub(super) fn value(self, bytes: &[u8]) -> Value<'_> {
+    pub(super) fn value(self, bytes: &[u8]) -> ValueRef<'_> {
         match self.kind() {
-            Kind::String => {
+            ValueType::Core(Kind::String) => {
                 assert!(!self.is_compressed(), "a compressed value is decompressed first");
-                Value::Str(Str::Slice(bytes))
+                ValueRef::Str(Str::Slice(bytes))
             }
-            kind => Value::Collection(Collection::of_packed(kind, self.flags(), bytes)),
+            ValueType::Core(kind) => {
+                ValueRef::Collection(Collection::of_packed(kind, self.flags(), bytes))
+            }
+            ValueType::Extension(number) => {
+                ValueRef::Extension(ExtensionRef::Packed { of: TYPES[usize::from(number)], bytes })
+            }
         }
     }
 
@@ -95,9 +105,17 @@ impl TypeByte {
         TypeByte((kind as u8) << 4 | flags & 0xf)
     }
 
+    pub(super) fn of_extension(extension: ExtensionRef<'_>) -> Self {
+        TypeByte(Self::EXTENSION << 4 | extension.extension_type().number)
+    }
+
     /// Returns the type of the value.
-    pub(super) fn kind(self) -> Kind {
-        Kind::of_number(self.0 >> 4)
+    #[inline]
+    pub(super) fn kind(self) -> ValueType {
+        match self.0 >> 4 {
+            Self::EXTENSION => ValueType::Extension(self.flags()),
+            number => ValueType::Core(Kind::of_number(number)),
+        }
     }
 
     /// Returns the flags of the type.

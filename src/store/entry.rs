@@ -13,19 +13,22 @@
 mod compressed;
 
 use super::arena::{Arena, NONE};
-use super::classes::cell_size;
+use super::classes::{CELL_BYTES_MAX, cell_size};
 use super::codec::Compressed;
 use super::content::{Content, Input, TypeByte};
 use super::error::Error;
 use super::hash::KeyHasher;
 use super::large::{Large, Slab};
 use super::meta::{EXPIRES_AT, META, Meta, NEWER, OLDER, STAMP, WHEEL_BEFORE, WHEEL_NEXT, word};
+use super::object::AnyObject;
 use super::pool::Pool;
-use super::value::{Form, Str, Value};
+use super::value::{Form, Str, ValueRef, ValueType};
 use crate::collections::{Kind, Object, pack::PACKED_MAX};
+use crate::extensions::{ExtensionRef, TYPES};
 use crate::short;
 use bytes::Bytes;
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Maximum length of a value that is copied without an allocation.
@@ -48,8 +51,8 @@ pub(super) enum Taken {
         slack: usize,
         form: Form,
     },
-    /// A collection.
-    Collection(Option<Object>),
+    /// A collection or an extension.
+    Object(Option<AnyObject>),
     /// Either of them.
     Compressed(Compressed),
 }
@@ -171,7 +174,7 @@ impl Entries {
     }
 
     /// Returns the value, of any type. It must not be compressed: see [`Entries::lazy`].
-    pub(super) fn value(&self, handle: u32) -> Value<'_> {
+    pub(super) fn value(&self, handle: u32) -> ValueRef<'_> {
         let cell = self.arena.cell(handle);
         let meta = Meta::of(cell);
         if meta.is_large() {
@@ -180,7 +183,7 @@ impl Entries {
         let value = &cell[meta.value_at()..meta.len()];
         match value.split_first() {
             Some((&what, rest)) if meta.is_typed() => TypeByte(what).value(rest),
-            _ => Value::Str(Str::Slice(value)),
+            _ => ValueRef::Str(Str::Slice(value)),
         }
     }
 
@@ -229,7 +232,7 @@ impl Entries {
 
     /// Unpacks a collection that is stored in its cell. Uses the memory of `buffer`.
     #[inline(always)]
-    pub(super) fn unpack(&self, handle: u32, buffer: &mut Vec<u8>) -> Option<Object> {
+    pub(super) fn unpack(&self, handle: u32, buffer: &mut Vec<u8>) -> Option<AnyObject> {
         let cell = self.arena.cell(handle);
         let meta = Meta::of(cell);
         if meta.is_large() || !meta.is_typed() {
@@ -239,12 +242,12 @@ impl Entries {
     }
 
     /// Returns whether a cell already holds exactly this collection.
-    pub(super) fn holds(&self, handle: u32, object: &Object) -> bool {
-        let Some((kind, flags, bytes)) = object.as_ref().packed() else { return false };
+    pub(super) fn holds(&self, handle: u32, object: &AnyObject) -> bool {
+        let Some(Input::Packed { what, bytes }) = packed(object) else { return false };
         let cell = self.arena.cell(handle);
         let meta = Meta::of(cell);
         let held = cell[meta.value_at()..meta.len()].split_first();
-        held == Some((&TypeByte::of_collection(kind, flags).0, bytes))
+        held == Some((&what.0, bytes))
     }
 
     /// Changes a collection that is stored outside the cells, and updates the bytes charged. Also returns how many it
@@ -252,7 +255,7 @@ impl Entries {
     pub(super) fn change<T>(
         &mut self,
         handle: u32,
-        change: impl FnOnce(&mut Object) -> T,
+        change: impl FnOnce(&mut AnyObject) -> T,
     ) -> Option<(T, [usize; 2])> {
         self.large.change(self.outside(handle)?, change)
     }
@@ -262,23 +265,17 @@ impl Entries {
     pub(super) fn prepare_object<'a>(
         &mut self,
         key: &[u8],
-        object: &'a mut Option<Object>,
+        object: &'a mut Option<AnyObject>,
     ) -> Input<'a> {
-        let is_packed = object.as_ref().and_then(|object| object.as_ref().packed()).is_some_and(
-            |(.., bytes)| {
-                let meta = || Meta::for_lengths(key.len(), bytes.len(), 0, true, true);
-                bytes.len() <= PACKED_MAX && !meta().is_large()
-            },
-        );
-        if !is_packed && let Some(object) = object.take() {
+        let fits = |input: Input<'_>| {
+            !Meta::for_lengths(key.len(), input.parts().1, 0, true, true).is_large()
+        };
+        if !object.as_ref().and_then(packed).is_some_and(fits)
+            && let Some(object) = object.take()
+        {
             return Input::Placed(self.large.insert(Large::of_object(object)));
         }
-        match object.as_ref().and_then(|object| object.as_ref().packed()) {
-            Some((kind, flags, bytes)) => {
-                Input::Packed { what: TypeByte::of_collection(kind, flags), bytes }
-            }
-            None => Input::of(Str::Slice(&[])),
-        }
+        object.as_ref().and_then(packed).unwrap_or(Input::of(Str::Slice(&[])))
     }
 
     /// Takes the value of an entry that is to be removed.
@@ -286,11 +283,9 @@ impl Entries {
         if let Some(compressed) = self.compressed(handle) {
             return Taken::Compressed(compressed.to_owned());
         }
-        let copy = |(kind, flags, bytes)| Object::of_packed(kind, flags, <[u8]>::to_vec(bytes));
-        if let Value::Collection(collection) = self.value(handle) {
-            let packed = collection.packed().map(copy);
-            let object = packed.or_else(|| self.large.take_object(self.number(handle)));
-            return Taken::Collection(object);
+        if self.value(handle).kind() != Kind::String {
+            let unpacked = self.unpack(handle, &mut Vec::new());
+            return Taken::Object(unpacked.or_else(|| self.large.take_object(self.number(handle))));
         }
         let (slack, form) = (self.slack(handle), self.form(handle));
         // A large string is moved: while it was shared with the removed entry, a write would have to copy it.
@@ -416,9 +411,7 @@ impl Entries {
         let number = meta.is_large().then(|| {
             let number = match content.value {
                 Input::Str { value, slack, .. } => self.large.insert(Large::new(value, slack)),
-                Input::Packed { what, bytes } => {
-                    self.large.insert(Large::of_compressed(what, bytes))
-                }
+                Input::Packed { what, bytes } => self.large.insert(Large::of_packed(what, bytes)),
                 Input::Placed(number) => number,
             };
             self.large.set_key(number, if meta.has_long_key() { content.key } else { &[] });
@@ -513,14 +506,36 @@ impl Entries {
     }
 }
 
-/// Returns the collection that a cell holds, unless its value is a string.
-fn unpack(value: &[u8], buffer: &mut Vec<u8>) -> Option<Object> {
+/// Returns the bytes that a cell would hold for an object, unless the object is too large for any cell.
+#[inline(always)]
+fn packed(object: &AnyObject) -> Option<Input<'_>> {
+    match object.value() {
+        ValueRef::Collection(collection) => {
+            let (kind, flags, bytes) = collection.packed()?;
+            let what = TypeByte::of_collection(kind, flags);
+            (bytes.len() <= PACKED_MAX).then_some(Input::Packed { what, bytes })
+        }
+        ValueRef::Extension(extension) => {
+            let Cow::Borrowed(bytes) = extension.pack(CELL_BYTES_MAX)? else { return None };
+            Some(Input::Packed { what: TypeByte::of_extension(extension), bytes })
+        }
+        ValueRef::Str(_) => None,
+    }
+}
+
+/// Returns the object that a cell holds, unless its value is a string.
+fn unpack(value: &[u8], buffer: &mut Vec<u8>) -> Option<AnyObject> {
     let (&what, bytes) = value.split_first()?;
     let what = TypeByte(what);
-    if what.kind() == Kind::String {
-        return None;
+    match what.kind() {
+        ValueType::Core(Kind::String) => None,
+        ValueType::Core(kind) => {
+            buffer.clear();
+            buffer.extend_from_slice(bytes);
+            Some(Object::of_packed(kind, what.flags(), std::mem::take(buffer)).into())
+        }
+        ValueType::Extension(number) => {
+            Some(ExtensionRef::Packed { of: TYPES[usize::from(number)], bytes }.into())
+        }
     }
-    buffer.clear();
-    buffer.extend_from_slice(bytes);
-    Some(Object::of_packed(what.kind(), what.flags(), std::mem::take(buffer)))
 }

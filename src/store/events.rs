@@ -36,8 +36,8 @@ impl Classes {
     pub const EVICTED: Classes = Classes(1 << 9);
     /// Commands on streams.
     pub const STREAM: Classes = Classes(1 << 10);
-    /// Events of modules, which do not exist here.
-    const MODULE: Classes = Classes(1 << 11);
+    /// Events of the registered types, which Redis has as modules.
+    pub(crate) const MODULE: Classes = Classes(1 << 11);
     /// A key was read that does not exist.
     pub const MISS: Classes = Classes(1 << 12);
     /// A key was created.

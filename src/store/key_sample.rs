@@ -1,9 +1,9 @@
 //! A sample of the keys: totals by prefix and by type, and the biggest keys. Small stores are counted exactly.
 
 use super::usage::{BigKey, Key, OTHER, Size};
-use super::{SHARDS, Shard, Store, Value};
+use super::{SHARDS, Shard, Store, ValueRef, ValueType};
 use crate::collections::Kind;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// Maximum number of keys visited in each shard: it stays locked for at most about 0.1 ms.
 const KEYS_PER_SHARD: usize = 512;
@@ -19,31 +19,41 @@ pub struct KeySample {
     pub prefixes: HashMap<Vec<u8>, (f64, f64)>,
     /// The same for all prefixes beyond `PREFIXES_MAX`.
     pub other: (f64, f64),
-    /// The same by type of the value.
+    /// The same by type of the value, for strings and collections.
     pub types: Vec<(Kind, (f64, f64))>,
     /// The biggest known keys, the biggest first.
     pub biggest: Vec<BigKey>,
 }
 
-impl KeySample {
-    fn add_type(&mut self, kind: Kind, (keys, bytes): (f64, f64)) {
-        match self.types.iter_mut().find(|(known, _)| *known == kind) {
-            Some((_, sum)) => *sum = (sum.0 + keys, sum.1 + bytes),
-            None => self.types.push((kind, (keys, bytes))),
-        }
-    }
+/// A sample with what the public [`KeySample`] has no place for.
+pub(crate) struct DetailedSample {
+    /// Its `types` are empty.
+    pub(crate) sample: KeySample,
+    /// The bytes that compression saves, by prefix; [`OTHER`] stands for those beyond the limit.
+    pub(crate) savings: HashMap<Vec<u8>, f64>,
+    pub(crate) types: BTreeMap<ValueType, Share>,
+}
+
+#[derive(Default)]
+pub(crate) struct Share {
+    pub(crate) keys: f64,
+    pub(crate) bytes: f64,
 }
 
 impl Store {
     /// Takes a sample. Locks one shard after another, so the caller must hold no shard lock. `now` is in milliseconds
     /// since 1970.
     pub fn sample_keys(&self, now: u64) -> KeySample {
-        self.sample_with_savings(now).0
+        let DetailedSample { sample, types, .. } = self.sample_in_detail(now);
+        let core = types.into_iter().filter(|(kind, _)| *kind == kind.core());
+        KeySample {
+            types: core.map(|(kind, it)| (kind.core(), (it.keys, it.bytes))).collect(),
+            ..sample
+        }
     }
 
-    /// Also returns the bytes that compression saves, by prefix; [`OTHER`] stands for those beyond the limit.
-    pub(crate) fn sample_with_savings(&self, now: u64) -> (KeySample, HashMap<Vec<u8>, f64>) {
-        let mut savings = HashMap::new();
+    pub(crate) fn sample_in_detail(&self, now: u64) -> DetailedSample {
+        let (mut savings, mut types) = (HashMap::new(), BTreeMap::<_, Share>::new());
         let separator = self.usage.separator();
         let mut key_sample = KeySample { exact: true, ..KeySample::default() };
         // First, so that deleted keys do not keep others out.
@@ -57,7 +67,9 @@ impl Store {
             for handle in visited.into_iter().filter(|handle| shard.is_live(*handle, now)) {
                 let Some(db) = shard.tags.db(shard.entries.meta(handle).tag()) else { continue };
                 let (key, bytes) = (shard.entries.key(handle), shard.entries.charge(handle));
-                key_sample.add_type(shard.entries.lazy(handle).kind(), (each, each * bytes as f64));
+                let share = types.entry(shard.entries.lazy(handle).kind()).or_default();
+                share.keys += each;
+                share.bytes += each * bytes as f64;
                 let prefix = separator.prefix_of(key);
                 let known = key_sample.prefixes.len() < PREFIXES_MAX
                     || key_sample.prefixes.contains_key(prefix);
@@ -89,12 +101,20 @@ impl Store {
         }
         self.confirm_big_keys(now);
         key_sample.biggest = self.usage.big_keys();
-        (key_sample, savings)
+        DetailedSample { sample: key_sample, savings, types }
     }
 
     /// Removes big keys that no longer exist, and updates the sizes of the others.
     pub(super) fn confirm_big_keys(&self, now: u64) {
         self.usage.confirm_big_keys(|key| self.size_of(key, now));
+    }
+
+    /// Returns the type of a big key, which [`Size`] cannot tell for an extension.
+    pub(crate) fn type_of(&self, key: &BigKey) -> Option<ValueType> {
+        let hash = self.hash(&key.key);
+        let shard = self.lock(super::shard_index(hash));
+        let is_key = |handle| shard.entries.is(handle, shard.tags.of(key.db), &key.key);
+        Some(shard.entries.lazy(shard.index.find(hash, is_key)?).kind())
     }
 
     /// Returns the size of a key, if it exists. Does not count as an access.
@@ -109,10 +129,13 @@ impl Store {
         let bytes = shard.entries.full_charge(handle) as u64;
         let kind = shard.entries.lazy(handle).kind();
         let elements = match (kind != Kind::String).then(|| shard.entries.open(handle)) {
-            Some(Value::Collection(collection)) => collection.len() as u64,
+            Some(ValueRef::Collection(collection)) => collection.len() as u64,
+            Some(ValueRef::Extension(extension)) => {
+                extension.with_object(|it| it.elements()) as u64
+            }
             _ => 0,
         };
-        Some(Size { bytes, kind, elements })
+        Some(Size { bytes, kind: kind.core(), elements })
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod atomic;
 mod compress;
+mod extensions;
 mod journal;
 mod locks;
 mod moves;
@@ -25,7 +26,7 @@ pub(crate) use undo::UndoLog;
 pub(crate) use walk::{Glimpse, KeyVisitor};
 pub use walk::{RandomKey, Visited, Visitor};
 
-use super::access::{Access, Expiry, Outline, View};
+use super::access::{Access, Expiry, KeyView, Outline, View};
 use super::content::{Content, Input};
 use super::effect::Effect;
 use super::error::Error;
@@ -35,7 +36,7 @@ use super::hash::KnownKey;
 use super::reaper::Garbage;
 use super::shard::changed;
 use super::usage::{Key, Use};
-use super::value::{Form, Str};
+use super::value::{Form, Str, ValueType};
 use super::{PrefetchStage, SHARDS, Shard, Store, indexes, shard_index};
 use crate::collections::Kind;
 use atomic::Deferred;
@@ -209,6 +210,11 @@ impl<'a> Keyspace<'a> {
 
     /// Looks up the value and metadata of a key.
     pub fn view(&mut self, key: &[u8], access: Access) -> Option<View<'_>> {
+        self.inspect(key, access).map(KeyView::core)
+    }
+
+    /// Does the same for a value of any type.
+    pub(crate) fn inspect(&mut self, key: &[u8], access: Access) -> Option<KeyView<'_>> {
         let (now, budget) = (self.now, &self.store?.budget);
         self.access(key, access).map(|(shard, handle)| shard.view(handle, now, budget))
     }
@@ -515,18 +521,18 @@ impl<'a> Keyspace<'a> {
 
     /// Returns the type of a key whose value is about to be replaced, if [`Keyspace::notify_overwritten`] needs that.
     #[inline]
-    pub(crate) fn overwritten(&mut self, key: &[u8]) -> Option<Kind> {
+    pub(crate) fn overwritten(&mut self, key: &[u8]) -> Option<ValueType> {
         self.notifies(Classes::OVERWRITTEN | Classes::TYPE_CHANGED).then(|| self.kind_of(key))?
     }
 
     #[cold]
-    fn kind_of(&mut self, key: &[u8]) -> Option<Kind> {
+    fn kind_of(&mut self, key: &[u8]) -> Option<ValueType> {
         self.outline(key, Access::Measure).map(|it| it.value.kind())
     }
 
     /// Publishes that a value of the type `before` was replaced.
     #[inline]
-    pub(crate) fn notify_overwritten(&mut self, before: Option<Kind>, key: &[u8]) {
+    pub(crate) fn notify_overwritten(&mut self, before: Option<ValueType>, key: &[u8]) {
         if before.is_some() {
             self.notify(Classes::OVERWRITTEN, "overwritten", key);
             if self.kind_of(key) != before {

@@ -1,11 +1,11 @@
 //! Values, and keys, that are too large for a cell: blocks of the allocator, named by a number.
 
 use super::content::TypeByte;
+use super::object::AnyObject;
 use super::reaper::Free;
 use super::reclaim::give_back;
 use super::slots::Slots;
-use super::value::{Str, Value};
-use crate::collections::Object;
+use super::value::{Str, ValueRef};
 pub(crate) use crate::collections::pack::allocated;
 use bytes::Bytes;
 
@@ -36,7 +36,7 @@ enum Body {
         /// Bytes allocated beyond the length of the value, after a change in place.
         slack: usize,
     },
-    Object(Box<Object>),
+    Object(Box<AnyObject>),
     /// What a cell would have.
     Compressed(TypeByte, Box<[u8]>),
 }
@@ -52,11 +52,17 @@ impl Large {
         Large { key: Bytes::new(), body: Body::Str { value: value.to_bytes(), slack } }
     }
 
-    pub(super) fn of_object(object: Object) -> Self {
+    pub(super) fn of_object(object: AnyObject) -> Self {
         Large { key: Bytes::new(), body: Body::Object(Box::new(object)) }
     }
 
-    pub(super) fn of_compressed(what: TypeByte, bytes: &[u8]) -> Self {
+    /// Returns a compressed value, or a packed extension that is too long for its cell.
+    pub(super) fn of_packed(what: TypeByte, bytes: &[u8]) -> Self {
+        if !what.is_compressed()
+            && let ValueRef::Extension(extension) = what.value(bytes)
+        {
+            return Large::of_object(extension.into());
+        }
         Large { key: Bytes::new(), body: Body::Compressed(what, bytes.into()) }
     }
 
@@ -68,10 +74,10 @@ impl Large {
     }
 
     /// Returns the value, which must not be compressed.
-    pub(super) fn value(&self) -> Value<'_> {
+    pub(super) fn value(&self) -> ValueRef<'_> {
         match &self.body {
-            Body::Str { value, .. } => Value::Str(Str::Shared(value)),
-            Body::Object(object) => Value::Collection(object.as_ref().as_ref()),
+            Body::Str { value, .. } => ValueRef::Str(Str::Shared(value)),
+            Body::Object(object) => object.value(),
             Body::Compressed(what, bytes) => what.value(bytes),
         }
     }
@@ -89,7 +95,7 @@ impl Large {
         key + match &self.body {
             Body::Str { value, slack } => string_charge(value.len() + slack),
             Body::Compressed(_, bytes) => allocated(bytes.len()),
-            Body::Object(object) => allocated(size_of::<Object>()) + object.heap_bytes(),
+            Body::Object(object) => allocated(size_of::<AnyObject>()) + object.heap_bytes(),
         }
     }
 
@@ -109,7 +115,7 @@ pub(super) fn string_charge(capacity: usize) -> usize {
 }
 
 /// Returns whether it takes long to free a collection.
-pub(super) fn is_slow_to_free(object: &Object) -> bool {
+pub(super) fn is_slow_to_free(object: &AnyObject) -> bool {
     object.heap_bytes() >= SLOW_OBJECT_BYTES
 }
 
@@ -221,7 +227,7 @@ impl Slab {
     }
 
     /// Takes a collection out, and keeps its number in use.
-    pub(super) fn take_object(&mut self, number: u32) -> Option<Object> {
+    pub(super) fn take_object(&mut self, number: u32) -> Option<AnyObject> {
         self.alter(number, |large| match std::mem::take(&mut large.body) {
             Body::Object(object) => Some(*object),
             _ => None,
@@ -232,7 +238,7 @@ impl Slab {
     pub(super) fn change<T>(
         &mut self,
         number: u32,
-        change: impl FnOnce(&mut Object) -> T,
+        change: impl FnOnce(&mut AnyObject) -> T,
     ) -> Option<(T, [usize; 2])> {
         let large = self.get_mut(number);
         let before = large.charge();

@@ -14,7 +14,7 @@ mod sizes;
 pub(super) use change::changed;
 pub(super) use compress::{Effort, Job};
 
-use super::access::{LazyValue, Outline, View};
+use super::access::{KeyView, LazyValue, Outline};
 use super::ages::Ages;
 use super::compression::Compression;
 use super::content::Content;
@@ -196,7 +196,7 @@ impl Shard {
     }
 
     /// Returns the value and metadata of an entry.
-    pub(super) fn view(&mut self, handle: u32, now: u64, budget: &Budget) -> View<'_> {
+    pub(super) fn view(&mut self, handle: u32, now: u64, budget: &Budget) -> KeyView<'_> {
         if self.entries.is_compressed(handle) {
             self.entries.decompress(handle);
         }

@@ -1,11 +1,86 @@
 //! Values of keys.
 
 use super::error::Error;
-use crate::collections::{Collection, Kind};
+use crate::collections::{Collection, Kind, ListRef};
+use crate::extensions::{ExtensionRef, TYPES};
 use bytes::Bytes;
 use std::ops::Deref;
 
-/// The value of a key.
+/// The type of any value.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum ValueType {
+    Core(Kind),
+    /// The registered type with this number.
+    Extension(u8),
+}
+
+impl ValueType {
+    /// Returns the name that the TYPE command replies.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            ValueType::Core(kind) => kind.name(),
+            ValueType::Extension(number) => TYPES[usize::from(number)].name,
+        }
+    }
+
+    /// Returns the type that such a value has as a [`Value`].
+    pub(super) fn core(self) -> Kind {
+        if let ValueType::Core(kind) = self { kind } else { Kind::List }
+    }
+}
+
+impl PartialEq<Kind> for ValueType {
+    #[inline]
+    fn eq(&self, kind: &Kind) -> bool {
+        *self == ValueType::Core(*kind)
+    }
+}
+
+/// The value of a key, of any type.
+#[derive(Clone, Copy)]
+pub(crate) enum ValueRef<'a> {
+    Str(Str<'a>),
+    Collection(Collection<'a>),
+    Extension(ExtensionRef<'a>),
+}
+
+impl<'a> ValueRef<'a> {
+    pub(crate) fn kind(&self) -> ValueType {
+        match self {
+            ValueRef::Str(_) => ValueType::Core(Kind::String),
+            ValueRef::Collection(collection) => ValueType::Core(collection.kind()),
+            ValueRef::Extension(extension) => {
+                ValueType::Extension(extension.extension_type().number)
+            }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn string(self) -> Result<Str<'a>, Error> {
+        if let ValueRef::Str(string) = self { Ok(string) } else { Err(Error::WrongType) }
+    }
+
+    /// Returns the value as the public interface shows it.
+    pub(crate) fn core(self) -> Value<'a> {
+        match self {
+            ValueRef::Str(string) => Value::Str(string),
+            ValueRef::Collection(collection) => Value::Collection(collection),
+            ValueRef::Extension(_) => Value::Collection(Collection::List(ListRef::Packed(&[]))),
+        }
+    }
+}
+
+impl<'a> From<Value<'a>> for ValueRef<'a> {
+    fn from(value: Value<'a>) -> Self {
+        match value {
+            Value::Str(string) => ValueRef::Str(string),
+            Value::Collection(collection) => ValueRef::Collection(collection),
+        }
+    }
+}
+
+/// The value of a key, for code that knows only strings and collections. A value of another type, such as a JSON
+/// document, appears as an empty list, which no key can have.
 #[derive(Clone, Copy)]
 pub enum Value<'a> {
     /// A byte string.
@@ -68,7 +143,14 @@ pub enum Str<'a> {
     Shared(&'a Bytes),
 }
 
-impl Str<'_> {
+impl<'a> Str<'a> {
+    pub(super) fn as_slice(self) -> &'a [u8] {
+        match self {
+            Str::Slice(bytes) => bytes,
+            Str::Shared(bytes) => bytes,
+        }
+    }
+
     /// Returns an owned copy; large strings are shared, not copied.
     pub fn to_bytes(&self) -> Bytes {
         match self {

@@ -55,6 +55,29 @@ fn replies_of_a_cluster() {
     replay(&Server::up(&[]));
 }
 
+/// `tests/conformance/modules.py` has recorded these from Redis 8.8 with its modules. Any error is `-` there.
+#[test]
+fn replies_for_documents_and_filters() {
+    let files =
+        [include_str!("recorded/modules/resp2.txt"), include_str!("recorded/modules/resp3.txt")];
+    for server in [Server::lone(&[]), Server::up(&[])] {
+        for (file, protocol) in files.iter().zip(2..) {
+            let mut conn = server.conn();
+            conn.cmd("FLUSHALL");
+            conn.cmd(&format!("HELLO {protocol}"));
+            for (request, expected) in file.lines().map(|line| line.split_once('\t').unwrap()) {
+                conn.send(request);
+                let reply = conn.read_raw().escape_ascii().to_string();
+                assert_eq!(
+                    if reply.starts_with('-') { "-" } else { &reply },
+                    expected,
+                    "{request}: {reply}"
+                );
+            }
+        }
+    }
+}
+
 #[test]
 fn restore_names_what_it_does_not_support() {
     let node = Server::node(&[]);
@@ -90,7 +113,10 @@ fn flags_and_tips() {
     let mut differences = Vec::new();
     for row in all.items().iter().chain(subcommands).map(Value::items) {
         let name = row[0].text();
-        if ["larder", "lease", "debug|", "sentinel"].iter().any(|own| name.starts_with(own)) {
+        let is_own =
+            ["larder", "lease", "debug|", "sentinel"].iter().any(|own| name.starts_with(own));
+        // The packages of both peers lack the modules.
+        if is_own || facts(row).contains("module") {
             continue;
         }
         let wanted: BTreeSet<String> = theirs[&name].split(' ').map(str::to_owned).collect();

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-const HEADS: [&[u8]; 4] = [b"", b"REDIS0004", b"REDIS0014", b"VALKEY080"];
+const HEADS: [&[u8]; 4] = [b"", b"REDIS0004", b"REDIS0015", b"VALKEY081"];
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let [head, rest @ ..] = bytes else { return };

@@ -35,6 +35,7 @@ const ROOMS: &[&str] = &[
     "script",
     "resp",
     "store",
+    "extensions",
     "collections",
     "net",
     "durable",

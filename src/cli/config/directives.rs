@@ -9,6 +9,7 @@ use crate::command;
 use crate::config::file::{Content, Directive, canonical};
 use crate::config::{Access, Effect, Kind, PARAMS, Param, Scope};
 use crate::config::{find, join_address, port_of, split_addresses};
+use crate::extensions::replaces_module;
 use crate::resp::renames::{Name, Renames};
 use crate::spec::is_foreign;
 use crate::store::{DATABASES, DATABASES_MAX};
@@ -65,6 +66,12 @@ pub(super) fn interpret(
         let added = match redis::REFUSED.iter().find(|(refused, ..)| *refused == name.as_str()) {
             // A file may include that of Redis, and then turn this off.
             Some(_) if name != "loadmodule" && last[name] != place => Ok(()),
+            Some(_)
+                if name == "loadmodule"
+                    && directive.list().is_ok_and(|it| replaces_module(&it)) =>
+            {
+                Ok(())
+            }
             Some(&(_, harmless, remedy)) => directive.list().and_then(|value| {
                 ensure!(
                     value.eq_ignore_ascii_case(harmless) || boolean(&value) == harmless,

@@ -6,7 +6,7 @@ use crate::command::keys::encoding;
 use crate::command::options::float;
 use crate::command::row::Context;
 use crate::resp::{Args, Error, Proto, Reply};
-use crate::store::{Access, Value};
+use crate::store::{Access, ValueRef};
 use sha2::{Digest, Sha256};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -20,13 +20,13 @@ pub(crate) fn object(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let view = cx.keyspace.view(args.at(2), Access::Inspect).ok_or(Error::NO_SUCH_KEY)?;
+    let view = cx.keyspace.inspect(args.at(2), Access::Inspect).ok_or(Error::NO_SUCH_KEY)?;
     let (at, len) = match view.value {
-        Value::Str(bytes) => (bytes.as_ptr(), bytes.len() + 1),
-        Value::Collection(_) => (std::ptr::null(), view.charged),
+        ValueRef::Str(bytes) => (bytes.as_ptr(), bytes.len() + 1),
+        ValueRef::Collection(_) | ValueRef::Extension(_) => (std::ptr::null(), view.charged),
     };
     reply.simple(&format!(
-        "Value at:{:p} refcount:1 encoding:{} serializedlength:{} lru:0 lru_seconds_idle:{}",
+        "ValueRef at:{:p} refcount:1 encoding:{} serializedlength:{} lru:0 lru_seconds_idle:{}",
         at,
         encoding(view.value, view.form),
         len,
@@ -165,7 +165,7 @@ pub(crate) fn digest_value(
 ) -> Result<(), Error> {
     reply.array(args.len() - 2);
     for key in args.from(2) {
-        let view = cx.keyspace.view(key, Access::Inspect);
+        let view = cx.keyspace.inspect(key, Access::Inspect);
         let digest = view.map_or([0; 20], |view| digest(view.value, 0));
         reply.bulk(data_encoding::HEXLOWER.encode(&digest).as_bytes());
     }
@@ -173,7 +173,7 @@ pub(crate) fn digest_value(
 }
 
 /// Leaves out the fields that have expired by `now`.
-pub(super) fn digest(value: Value<'_>, now: u64) -> [u8; 20] {
+pub(super) fn digest(value: ValueRef<'_>, now: u64) -> [u8; 20] {
     let mut total = [0; 20];
     let mut add = |parts: &[&[u8]]| {
         let mut hash = Sha256::new();
@@ -184,20 +184,25 @@ pub(super) fn digest(value: Value<'_>, now: u64) -> [u8; 20] {
         total.iter_mut().zip(hash.finalize()).for_each(|(total, byte)| *total ^= byte);
     };
     match value {
-        Value::Str(string) => add(&[&string]),
-        Value::Collection(Collection::List(list)) => {
+        ValueRef::Str(string) => add(&[&string]),
+        ValueRef::Extension(_) => {
+            let mut encoded = Vec::new();
+            crate::dump::append_part(&mut encoded, value);
+            add(&[&encoded]);
+        }
+        ValueRef::Collection(Collection::List(list)) => {
             let elements: Vec<&[u8]> = list.iter(0..list.len()).collect();
             add(&elements);
         }
-        Value::Collection(Collection::Set(set)) => set.iter().for_each(|member| add(&[member])),
-        Value::Collection(Collection::Hash(hash)) => hash.iter(now).for_each(|entry| {
+        ValueRef::Collection(Collection::Set(set)) => set.iter().for_each(|member| add(&[member])),
+        ValueRef::Collection(Collection::Hash(hash)) => hash.iter(now).for_each(|entry| {
             add(&[entry.field, entry.value, &entry.expires_at.unwrap_or(0).to_le_bytes()]);
         }),
-        Value::Collection(Collection::Zset(zset)) => {
+        ValueRef::Collection(Collection::Zset(zset)) => {
             zset.iter(0..zset.len())
                 .for_each(|(member, score)| add(&[member, &double::print(score)]));
         }
-        Value::Collection(Collection::Stream(stream)) => {
+        ValueRef::Collection(Collection::Stream(stream)) => {
             for entry in stream.log.range(StreamId::ZERO, StreamId::MAX) {
                 let id = entry.id.to_string();
                 entry.fields().for_each(|(name, value)| add(&[id.as_bytes(), name, &value]));

@@ -2,7 +2,8 @@
 
 use super::larder::number;
 use crate::command::row::Context;
-use crate::dump::{Assembly, Decoded, Limits, Unreadable};
+use crate::command::types::extensions::check_level;
+use crate::dump::{Assembly, Limits, OwnedValue, Unreadable};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Arriving, NO_INTAKE};
 use crate::store::{Classes, Expiry, Policy};
@@ -102,18 +103,24 @@ pub(crate) fn piece(
     Ok(())
 }
 
-fn put(cx: &mut Context<'_, '_>, key: &[u8], value: Decoded, expires_at: u64) -> Result<(), Error> {
+fn put(
+    cx: &mut Context<'_, '_>,
+    key: &[u8],
+    value: OwnedValue,
+    expires_at: u64,
+) -> Result<(), Error> {
+    check_level(cx, value.value())?;
     let expires_at = expires_at.min(i64::MAX as u64);
     if (1..=cx.now()).contains(&expires_at) {
         cx.keyspace.remove(key);
         return Ok(());
     }
     match value {
-        Decoded::Str(string) => {
+        OwnedValue::Str(string) => {
             let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
             cx.keyspace.put(key, (&string).into(), expiry)?;
         }
-        Decoded::Object(object) => cx.keyspace.put_object(key, object, expires_at)?,
+        OwnedValue::Object(object) => cx.keyspace.put_any(key, object, expires_at)?,
     }
     cx.keyspace.notify(Classes::GENERIC, "restore", key);
     Ok(())

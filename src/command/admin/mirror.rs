@@ -12,7 +12,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::slot::SlotSet;
 use crate::state::Server;
 use crate::stats::now_us;
-use crate::store::{DATABASES_MAX, Policy, ScanCursor, Store, Value, Visited, Visitor};
+use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, Policy, ScanCursor, Store, ValueRef};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -72,25 +72,27 @@ fn contents(store: &Store, db: u8, now: u64) -> Contents {
     let (mut found, mut cursor) = (Found(Contents::new(), now), ScanCursor::default());
     let (mut keyspace, all) = (store.lock_all(db, now), SlotSet::all());
     while !cursor.is_end() {
-        keyspace.visit_slots(&mut cursor, &all, &mut found);
+        keyspace.visit_keys_of(&mut cursor, Some(&all), &mut found);
     }
     found.0
 }
 
 struct Found(Contents, u64);
 
-impl Visitor for Found {
-    fn visit(&mut self, visited: Visited<'_>) {
-        let mut content = vec![visited.value.kind() as u8];
-        match visited.value {
-            Value::Collection(Collection::Hash(hash)) if hash.iter(self.1).next().is_none() => {
+impl KeyVisitor for Found {
+    fn visit(&mut self, glimpse: Glimpse<'_>) {
+        let (outline, mut buffer) = (glimpse.outline(), Vec::new());
+        let value = outline.value.open(&mut buffer);
+        let mut content = Vec::from(value.kind().name());
+        match value {
+            ValueRef::Collection(Collection::Hash(hash)) if hash.iter(self.1).next().is_none() => {
                 return;
             }
             // Its digest leaves out groups and counters.
-            Value::Collection(Collection::Stream(_)) => append_part(&mut content, visited.value),
+            ValueRef::Collection(Collection::Stream(_)) => append_part(&mut content, value),
             value => content.extend(digest(value, self.1)),
         }
-        self.0.insert(visited.key.to_vec(), (visited.view().expires_at, content));
+        self.0.insert(glimpse.key.to_vec(), (outline.expires_at, content));
     }
 
     fn continues(&mut self, _: usize) -> bool {

@@ -6,6 +6,7 @@ use crate::command::row::Context;
 use crate::command::row::Walk;
 use crate::command::walk::{Flush, at_once};
 use crate::config::Setting;
+use crate::extensions::{MODULE_VERSION, TYPES};
 use crate::inspect::doctor;
 use crate::inspect::info;
 use crate::resp::{Args, Error, Reply};
@@ -219,7 +220,14 @@ pub(crate) fn module_list(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.array(0);
+    reply.array(TYPES.len());
+    for extension in TYPES {
+        reply.map(4);
+        ["name", extension.module, "ver"].iter().for_each(|it| reply.bulk(it.as_bytes()));
+        reply.int(MODULE_VERSION);
+        ["path", "", "args"].iter().for_each(|it| reply.bulk(it.as_bytes()));
+        reply.array(0);
+    }
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use crate::collections::zset::ScoreEnd;
 use crate::collections::{Collection, End, HashRef, ListRef, ZsetRef};
 use crate::command::types::bitfield;
 use crate::resp::{Args, parse_int};
-use crate::store::{Patch, Value, View};
+use crate::store::{KeyView, Patch, ValueRef};
 use std::ops::Range;
 
 /// A command that removes more members gets a clone.
@@ -14,7 +14,7 @@ const REMOVED_MAX: usize = 128;
 /// Saves what the command `name` may change in a key. Returns `None` if that is unknown, or if it may remove the key.
 pub(super) fn save(
     (name, args): (&str, Args<'_>),
-    (key, view): (&[u8], &View<'_>),
+    (key, view): (&[u8], &KeyView<'_>),
     save: &mut dyn FnMut(Patch),
 ) -> Option<()> {
     match &view.value {
@@ -22,19 +22,19 @@ pub(super) fn save(
         _ if matches!(name, "expire" | "pexpire") => {
             (number(args, 2)? > 0).then(|| save(Patch::Deadline(view.expires_at)))
         }
-        Value::Str(string) => of_string(name, args, string, save),
-        Value::Collection(collection) if collection.len() <= args.len() => None,
-        Value::Collection(Collection::Hash(hash)) => of_hash(name, args, *hash, save),
-        Value::Collection(Collection::Zset(zset)) => of_zset(name, args, *zset, save),
-        Value::Collection(Collection::List(list)) => of_list(name, args, key, *list).map(save),
-        Value::Collection(Collection::Set(set))
+        ValueRef::Str(string) => of_string(name, args, string, save),
+        ValueRef::Collection(collection) if collection.len() <= args.len() => None,
+        ValueRef::Collection(Collection::Hash(hash)) => of_hash(name, args, *hash, save),
+        ValueRef::Collection(Collection::Zset(zset)) => of_zset(name, args, *zset, save),
+        ValueRef::Collection(Collection::List(list)) => of_list(name, args, key, *list).map(save),
+        ValueRef::Collection(Collection::Set(set))
             if matches!(name, "sadd" | "srem") && !set.is_intset() =>
         {
             args.from(2)
                 .for_each(|member| save(Patch::Member(member.into(), set.contains(member))));
             Some(())
         }
-        Value::Collection(_) => None,
+        ValueRef::Collection(_) | ValueRef::Extension(_) => None,
     }
 }
 

@@ -28,7 +28,7 @@ fn sketch(string: &[u8]) -> Result<SketchRef<'_>, Error> {
 
 /// Copies the HyperLogLog of a key for a change.
 fn copy(cx: &mut Context<'_, '_>, key: &[u8]) -> Result<Option<Sketch>, Error> {
-    let Some(view) = cx.keyspace.view(key, Access::Write) else { return Ok(None) };
+    let Some(view) = cx.keyspace.inspect(key, Access::Write) else { return Ok(None) };
     Ok(Some(Sketch::copy_of(sketch(&view.value.string()?)?)))
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn pfadd(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (marks, max) = (args.from(2).map(Mark::of), sparse_max(cx));
-    let mut new = match cx.keyspace.view(key(args), Access::Write) {
+    let mut new = match cx.keyspace.inspect(key(args), Access::Write) {
         None => Sketch::new(),
         Some(view) => {
             let string = view.value.string()?;

@@ -7,7 +7,7 @@ use crate::command::options::{
 };
 use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
-use crate::store::{Access, Classes, Keyspace, Store, Str, Value};
+use crate::store::{Access, Classes, Keyspace, Store, Str, ValueRef};
 use memchr::{memchr, memmem};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
@@ -279,10 +279,10 @@ pub(crate) fn sort_key(
     }
     let mut options = Options::parse(args)?;
     options.steady |= cx.session.in_script;
-    let (mut found, is_ready) = match cx.keyspace.view(key(args), Access::Read) {
+    let (mut found, is_ready) = match cx.keyspace.inspect(key(args), Access::Read) {
         Some(view) => match view.value {
-            Value::Collection(collection) => elements(collection, &mut options)?,
-            Value::Str(_) => return Err(Error::WRONG_TYPE),
+            ValueRef::Collection(collection) => elements(collection, &mut options)?,
+            ValueRef::Str(_) | ValueRef::Extension(_) => return Err(Error::WRONG_TYPE),
         },
         None => (Vec::new(), true),
     };

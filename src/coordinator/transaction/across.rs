@@ -1,6 +1,7 @@
 //! Commands whose keys are on several nodes, and depend on each other. Each first learns from the nodes what it needs
 //! to know, and decides on its reply. Its writes are then commands on single keys, which cannot fail.
 
+mod documents;
 mod elements;
 mod job;
 mod nodes;
@@ -25,6 +26,7 @@ pub(super) async fn execute(
     match row.apart {
         Some(Apart::Each(each, _)) => streams::read(nodes, request, each).await,
         Some(Apart::Refuse { absent, .. }) => values::carry(nodes, request, takes, absent).await,
+        None if row.name == "json.mset" => documents::set_all(nodes, args).await,
         None if row.lock == Lock::All => sort::sort(nodes, request).await,
         None if takes || (row.group == Group::String && row.has(flag::WRITE)) => {
             let if_absent = job::without_keys(mode.proto, args);

@@ -1,11 +1,15 @@
 //! Builds a value from its portions, which are untrusted.
 
 use super::strings::Pieces;
-use super::{COMPACT, HASH, LIST, MORE, SET, STREAM, STRING, ZSET, ensure, streams};
+use super::{
+    COMPACT, FIRST_EXTENSION, HASH, LIST, MORE, SET, STREAM, STRING, ZSET, ensure, streams,
+};
 use crate::collections::hash::{Entry, ListpackMax};
 use crate::collections::{End, Hash, List, Object, Set, Zset, zset};
 use crate::dump::read::Reader;
-use crate::dump::{Decoded, Limits, Unreadable};
+use crate::dump::{Limits, OwnedValue, Unreadable};
+use crate::extensions::{Assembler, TYPES};
+use crate::store::AnyObject;
 
 /// The latest deadline that a field can have.
 const DEADLINE_MAX: u64 = (1 << 48) - 1;
@@ -25,6 +29,7 @@ pub(crate) struct Assembly {
 enum Partial {
     Str(Pieces),
     Object(Object),
+    Extension(Box<dyn Assembler>),
 }
 
 impl Assembly {
@@ -54,23 +59,30 @@ impl Assembly {
         match &self.value {
             Some(Partial::Str(pieces)) => pieces.bytes(),
             Some(Partial::Object(object)) => object.heap_bytes(),
+            Some(Partial::Extension(assembler)) => assembler.bytes(),
             None => 0,
         }
     }
 
     /// Returns the value, unless portions are missing.
-    pub(crate) fn finish(self) -> Result<Decoded, Unreadable> {
+    pub(crate) fn finish(self) -> Result<OwnedValue, Unreadable> {
         self.failure.map_or(Ok(()), Err)?;
         match self.value.filter(|_| self.head & MORE == 0) {
-            Some(Partial::Str(pieces)) => pieces.finish().map(Decoded::Str),
-            Some(Partial::Object(object)) if !object.is_vacant() => Ok(Decoded::Object(object)),
+            Some(Partial::Str(pieces)) => pieces.finish().map(OwnedValue::Str),
+            Some(Partial::Object(object)) if !object.is_vacant() => {
+                Ok(OwnedValue::Object(object.into()))
+            }
+            Some(Partial::Extension(assembler)) => {
+                let extension = assembler.finish().map_err(|_| Unreadable::Content)?;
+                Ok(OwnedValue::Object(AnyObject::Extension(extension)))
+            }
             _ => Err(Unreadable::Content),
         }
     }
 
     /// Gives up. Returns what there is of a collection, which may take long to free.
-    pub(crate) fn abandon(self) -> Option<Object> {
-        if let Some(Partial::Object(object)) = self.value { Some(object) } else { None }
+    pub(crate) fn abandon(self) -> Option<AnyObject> {
+        if let Some(Partial::Object(object)) = self.value { Some(object.into()) } else { None }
     }
 
     fn read(&mut self, reader: &mut Reader<'_>) -> Result<(), Unreadable> {
@@ -87,6 +99,9 @@ impl Assembly {
         let most = if head & COMPACT == 0 { 0 } else { usize::MAX };
         match value {
             Partial::Str(pieces) => pieces.add(reader.rest)?,
+            Partial::Extension(assembler) => {
+                assembler.add(reader.rest).map_err(|_| Unreadable::Content)?
+            }
             Partial::Object(Object::List(list)) => each(reader, |reader| {
                 list.push(End::Right, [&*reader.string()?]);
                 Ok(())
@@ -121,7 +136,11 @@ fn begin(head: u8, reader: &mut Reader<'_>, bytes_max: usize) -> Result<Partial,
         HASH => Partial::Object(Object::Hash(Hash::new())),
         ZSET => Partial::Object(Object::Zset(Zset::new())),
         STREAM => Partial::Object(Object::Stream(Box::default())),
-        _ => return Err(Unreadable::Content),
+        other => {
+            let number = other.checked_sub(FIRST_EXTENSION).map(usize::from);
+            let registered = number.and_then(|it| TYPES.get(it)).ok_or(Unreadable::Content)?;
+            Partial::Extension((registered.assemble)())
+        }
     })
 }
 

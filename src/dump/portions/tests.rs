@@ -4,8 +4,9 @@ use super::*;
 use crate::collections::samples::{KINDS, change, contents, filled};
 use crate::collections::{Kind, Object};
 use crate::dump::Limits;
+use crate::store::AnyObject;
 
-fn parts_of(value: Decoded) -> Vec<Vec<u8>> {
+fn parts_of(value: OwnedValue) -> Vec<Vec<u8>> {
     let (mut portions, mut all, mut has_more) = (Portions::new(value), Vec::new(), true);
     while has_more {
         let mut out = b"before".to_vec();
@@ -17,11 +18,11 @@ fn parts_of(value: Decoded) -> Vec<Vec<u8>> {
 
 fn whole(object: &Object) -> Vec<u8> {
     let mut portion = Vec::new();
-    append_part(&mut portion, Value::Collection(object.as_ref()));
+    append_part(&mut portion, ValueRef::Collection(object.as_ref()));
     portion
 }
 
-fn assemble(portions: &[impl AsRef<[u8]>], shift_ms: i64) -> Result<Decoded, Unreadable> {
+fn assemble(portions: &[impl AsRef<[u8]>], shift_ms: i64) -> Result<OwnedValue, Unreadable> {
     let mut assembly = Assembly::new(Limits::default(), shift_ms);
     portions.iter().try_for_each(|portion| assembly.add(portion.as_ref()))?;
     let bytes = assembly.bytes();
@@ -29,14 +30,18 @@ fn assemble(portions: &[impl AsRef<[u8]>], shift_ms: i64) -> Result<Decoded, Unr
 }
 
 fn object_of(portions: &[impl AsRef<[u8]>], shift_ms: i64) -> Object {
-    let Decoded::Object(object) = assemble(portions, shift_ms).unwrap() else { panic!("a string") };
+    let OwnedValue::Object(AnyObject::Collection(object)) = assemble(portions, shift_ms).unwrap()
+    else {
+        panic!("a string")
+    };
     object
 }
 
 /// Returns a value of each type.
-fn values(len: u64) -> impl Iterator<Item = Decoded> {
-    let objects = KINDS.into_iter().map(move |kind| Decoded::Object(filled(kind, len, 0)));
-    objects.chain([Decoded::Str(vec![7; 30 * len as usize].into())])
+fn values(len: u64) -> impl Iterator<Item = OwnedValue> {
+    let objects =
+        KINDS.into_iter().map(move |kind| OwnedValue::Object(filled(kind, len, 0).into()));
+    objects.chain([OwnedValue::Str(vec![7; 30 * len as usize].into())])
 }
 
 #[test]
@@ -45,7 +50,7 @@ fn a_copy_has_the_same_contents_and_changes_in_the_same_way() {
         for (len, changes) in [(1, 0), (60, 5), (1024, 0), (1025, 0), (6000, 0), (6000, 1000)] {
             let mut original = filled(kind, len, 0);
             (0..changes).for_each(|seed| change(&mut original, seed));
-            let portions = parts_of(Decoded::Object(original.clone()));
+            let portions = parts_of(OwnedValue::Object(original.clone().into()));
             assert!(portions.iter().all(|portion| portion.len() < 2 * PORTION_BYTES));
             assert!(portions.len() > original.as_ref().len() / (2 * PORTION_ELEMENTS));
             let mut copy = object_of(&portions, 0);
@@ -64,7 +69,7 @@ fn a_copy_has_the_same_contents_and_changes_in_the_same_way() {
 fn elements_may_be_larger_than_a_part() {
     for kind in KINDS {
         let original = filled(kind, 40, 2 * PORTION_BYTES);
-        let portions = parts_of(Decoded::Object(original.clone()));
+        let portions = parts_of(OwnedValue::Object(original.clone().into()));
         assert!(portions.len() > 10);
         assert!(contents(&object_of(&portions, 0)) == contents(&original), "{kind:?}");
     }
@@ -90,9 +95,11 @@ fn only_a_stream_may_be_empty() {
 fn strings_arrive_without_spare_capacity() {
     for len in [0, 1, PORTION_BYTES, PORTION_BYTES + 1, 9 * PORTION_BYTES, 3_000_001] {
         let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
-        let portions = parts_of(Decoded::Str(bytes.clone().into()));
+        let portions = parts_of(OwnedValue::Str(bytes.clone().into()));
         assert_eq!(portions.len(), len.div_ceil(PORTION_BYTES).max(1));
-        let Ok(Decoded::Str(copy)) = assemble(&portions, 5) else { panic!("no string of {len}") };
+        let Ok(OwnedValue::Str(copy)) = assemble(&portions, 5) else {
+            panic!("no string of {len}")
+        };
         assert!(copy == bytes);
         assert_eq!(Vec::from(copy).capacity(), len);
     }
@@ -128,7 +135,7 @@ fn the_stored_format_is_read() {
         assert_eq!(contents(&object_of(portions, 0)).join(", "), expected);
     }
     for portions in [&[&b"\0\0abc"[..]][..], &[b"\x80\0\x03a", b"\0\x01bc"]] {
-        assert!(matches!(assemble(portions, 0), Ok(Decoded::Str(bytes)) if bytes == "abc"));
+        assert!(matches!(assemble(portions, 0), Ok(OwnedValue::Str(bytes)) if bytes == "abc"));
     }
 }
 
@@ -178,7 +185,9 @@ fn a_damaged_part_is_refused_or_yields_a_sound_value() {
                 2 => portion[at] = random.u8(..6),
                 _ => _ = portion.splice(at..=at, *b"\x81\xff\xff\xff\xff\xff\xff\xff\xff"),
             }
-            if let Ok(Decoded::Object(object)) = assemble(&[portion], random.i64(..)) {
+            if let Ok(OwnedValue::Object(AnyObject::Collection(object))) =
+                assemble(&[portion], random.i64(..))
+            {
                 assert_eq!(contents(&object_of(&[whole(&object)], 0)), contents(&object));
             }
         }

@@ -3,8 +3,10 @@
 use super::Fault;
 use super::input::Input;
 use crate::dump::kind::*;
+use crate::dump::modules;
+use crate::dump::packed::listpack;
 use crate::dump::peek::Peek;
-use crate::dump::values::PLAIN;
+use crate::dump::values::{NAMES_PACKED, NAMES_PLAIN, PATH_HASH, PLAIN};
 
 /// Sizes of a time or a double, and of the id of a stream's entry.
 const WORD: u64 = 8;
@@ -38,6 +40,13 @@ pub(super) fn value<R: Peek>(
         VALKEY_HASH_EXPIRING if is_valkey => {
             input.each(|input| pair(input).and_then(|()| input.pass(WORD)))?
         }
+        VALKEY_PATH_HASH if is_valkey => {
+            let paths = input.each(|path| {
+                path.forget();
+                path.string().and_then(|()| path.each(pair)).map(drop)
+            })?;
+            return Ok(if paths == 0 { Extent::Empty } else { Extent::Unsupported(PATH_HASH) });
+        }
         _ if is_valkey && kind > STREAM_3 => return Err(Fault::Type(kind)),
         STRING => return input.string().map(|()| Extent::Value),
         HASH_ZIPMAP => filled(input, EMPTY_ZIPMAP)?,
@@ -70,9 +79,21 @@ pub(super) fn value<R: Peek>(
         })?,
         STREAM | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => return stream(input, kind),
         MODULE => {
-            input.number()?;
-            return module(input)
-                .map(|()| Extent::Unsupported("a vector set or a value of a module"));
+            let unsupported = modules::registered(input.number()?).err();
+            module(input, unsupported.is_none())?;
+            return Ok(unsupported.map_or(Extent::Value, Extent::Unsupported));
+        }
+        HASH_NAMED | HASH_NAMED_LISTPACK => {
+            let names = match input.number()? {
+                NAMES_PLAIN => input.each(Input::string)?,
+                NAMES_PACKED => listpack(&input.text()?)
+                    .map_err(|_| Fault::Invalid)?
+                    .map_while(Result::ok)
+                    .count() as u64,
+                _ => return Err(Fault::Invalid),
+            };
+            (0..if kind == HASH_NAMED { names } else { 1 }).try_for_each(|_| input.string())?;
+            return Ok(Extent::Value);
         }
         ARRAY => return array(input).map(|()| Extent::Unsupported("an array (ARSET)")),
         _ => return Err(Fault::Type(kind)),
@@ -118,16 +139,18 @@ fn stream<R: Peek>(input: &mut Input<R>, kind: u8) -> Result<Extent, Fault> {
     Ok(extent)
 }
 
-/// Reads what a module has written: integers, floats, doubles and strings, each after a tag.
-pub(super) fn module<R: Peek>(input: &mut Input<R>) -> Result<(), Fault> {
+/// Reads the fields that a module has written. They take no memory unless they are kept.
+pub(super) fn module<R: Peek>(input: &mut Input<R>, is_kept: bool) -> Result<(), Fault> {
     loop {
-        input.forget();
+        if !is_kept {
+            input.forget();
+        }
         match input.number()? {
-            0 => return Ok(()),
-            1 | 2 => input.numbers(1)?,
-            3 => input.pass(4)?,
-            4 => input.pass(WORD)?,
-            5 => input.string()?,
+            modules::END => return Ok(()),
+            modules::SIGNED | modules::UNSIGNED => input.numbers(1)?,
+            modules::FLOAT => input.pass(4)?,
+            modules::DOUBLE => input.pass(WORD)?,
+            modules::STRING => input.string()?,
             _ => return Err(Fault::Invalid),
         }
     }

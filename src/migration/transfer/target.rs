@@ -5,7 +5,7 @@ use crate::cluster::{Epoch, NodeId, SlotSet};
 use crate::config::Setting;
 use crate::coordinator::{Member, connect_member};
 use crate::dump::Frozen;
-use crate::dump::encode_whole;
+use crate::dump::encode_for_node;
 use crate::journal::{self, Key, Records, shifted};
 use crate::net::Stream;
 use crate::replication::clocks::measure_shift;
@@ -232,7 +232,7 @@ impl Target {
         let expires_at = view.expires_at.map_or(0, |at| shifted(at, self.shift_ms)).to_string();
         let value = Frozen::of(view.value);
         drop(keyspace);
-        let value = encode_whole(value.open().value());
+        let value = encode_for_node(value.open().value());
         if value.len() as u64 > self.value_max {
             return Some(value.len());
         }

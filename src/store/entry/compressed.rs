@@ -4,10 +4,12 @@ use super::Entries;
 use crate::store::access::LazyValue;
 use crate::store::classes::cell_size;
 use crate::store::codec::{CompressedRef, Dictionary};
+use crate::store::compression::VALUE_BYTES;
 use crate::store::content::TypeByte;
 use crate::store::large::string_charge;
 use crate::store::meta::Meta;
-use crate::store::value::{Str, Value};
+use crate::store::value::ValueRef;
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -105,14 +107,20 @@ impl Entries {
         }
     }
 
-    /// Returns the type byte and the bytes of a string, or of a collection in its cell, unless it is compressed.
-    pub(in crate::store) fn plain_bytes(&self, handle: u32) -> Option<(TypeByte, Str<'_>)> {
+    /// Returns the type byte and the bytes of a string, of a collection in its cell or of an extension that can be
+    /// packed, unless the value is compressed.
+    pub(in crate::store) fn plain_bytes(&self, handle: u32) -> Option<(TypeByte, Cow<'_, [u8]>)> {
         match self.lazy(handle).plain()? {
-            Value::Str(string) => Some((TypeByte::of_string(self.form(handle)), string)),
-            Value::Collection(collection) => {
+            ValueRef::Str(string) => {
+                Some((TypeByte::of_string(self.form(handle)), string.as_slice().into()))
+            }
+            ValueRef::Extension(extension) => {
+                Some((TypeByte::of_extension(extension), extension.pack(*VALUE_BYTES.end())?))
+            }
+            ValueRef::Collection(collection) => {
                 let is_inert = !self.meta(handle).is_large() && collection.next_upkeep().is_none();
                 let (kind, flags, bytes) = collection.packed().filter(|_| is_inert)?;
-                Some((TypeByte::of_collection(kind, flags), Str::Slice(bytes)))
+                Some((TypeByte::of_collection(kind, flags), bytes.into()))
             }
         }
     }
@@ -128,7 +136,7 @@ impl Entries {
 
     /// Returns the value, decompressed if necessary.
     #[inline]
-    pub(in crate::store) fn open(&mut self, handle: u32) -> Value<'_> {
+    pub(in crate::store) fn open(&mut self, handle: u32) -> ValueRef<'_> {
         match self.is_compressed(handle).then(|| self.decompress(handle)).flatten() {
             Some(what) => what.value(&self.compressed.buffer),
             None => self.value(handle),
@@ -142,7 +150,7 @@ impl Entries {
         }
     }
 
-    pub(in crate::store) fn opened_together(&self, handle: u32) -> Value<'_> {
+    pub(in crate::store) fn opened_together(&self, handle: u32) -> ValueRef<'_> {
         match self.lazy(handle) {
             LazyValue::Plain(value) => value,
             LazyValue::Compressed(it) => it.what.value(&self.compressed.together[&handle]),

@@ -62,12 +62,12 @@ impl Keyspace<'_> {
                 shard.set(hash, found, content, now, budget);
                 shard.note_write(Key { db, name: to, hash }, bytes, now, budget);
             }
-            Taken::Collection(Some(object)) => {
+            Taken::Object(Some(object)) => {
                 self.db = db;
                 self.store_object(to, object, expires_at);
                 self.db = home;
             }
-            Taken::Collection(None) => {}
+            Taken::Object(None) => {}
             Taken::Compressed(value) => {
                 self.db = db;
                 self.put_compressed(to, &value, expires_at);

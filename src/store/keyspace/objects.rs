@@ -6,7 +6,7 @@ use crate::store::evict::Touch;
 use crate::store::large::{Large, is_slow_to_free};
 use crate::store::tags::Name;
 use crate::store::usage::Key;
-use crate::store::{Effect, Error, Shard, Value, Watch, shard_index};
+use crate::store::{AnyObject, Effect, Error, Shard, Value, ValueRef, Watch, shard_index};
 use std::sync::Arc;
 
 impl Keyspace<'_> {
@@ -18,10 +18,10 @@ impl Keyspace<'_> {
         let (store, now) = (self.store, self.now);
         let Some(((shard, handle), store)) = self.look_up(key).zip(store) else { return Ok(None) };
         match shard.read(handle, now, &store.budget) {
-            Value::Collection(collection) => {
+            ValueRef::Collection(collection) => {
                 C::of_ref(collection).map(Some).ok_or(Error::WrongType)
             }
-            Value::Str(_) => Err(Error::WrongType),
+            _ => Err(Error::WrongType),
         }
     }
 
@@ -31,10 +31,10 @@ impl Keyspace<'_> {
     /// The value is of another type.
     pub fn find<C: Data>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, Error> {
         match self.open(key) {
-            Some(Value::Collection(collection)) => {
+            Some(ValueRef::Collection(collection)) => {
                 C::of_ref(collection).map(Some).ok_or(Error::WrongType)
             }
-            Some(Value::Str(_)) => Err(Error::WrongType),
+            Some(_) => Err(Error::WrongType),
             None => Ok(None),
         }
     }
@@ -62,7 +62,9 @@ impl Keyspace<'_> {
         // While writes are paused, expired keys are still there.
         let live = |key| {
             let (shard, handle) = keyspace.entry(key)?;
-            shard.is_live(handle, keyspace.now).then(|| shard.entries.opened_together(handle))
+            shard
+                .is_live(handle, keyspace.now)
+                .then(|| shard.entries.opened_together(handle).core())
         };
         keys.map(live).collect()
     }
@@ -91,7 +93,7 @@ impl Keyspace<'_> {
             self.store.filter(|_| own.is_none()).and_then(|store| store.shards[index].try_lock());
         if let Some(shard) = own.or(locked.as_deref())
             && let Some(handle) = shard.index.find(hash, |handle| shard.entries.key(handle) == key)
-            && let Some(Value::Collection(collection)) = shard.entries.lazy(handle).plain()
+            && let Some(ValueRef::Collection(collection)) = shard.entries.lazy(handle).plain()
         {
             collection.prefetch(elements);
         }
@@ -112,13 +114,13 @@ impl Keyspace<'_> {
     /// Returns the number of elements of a key, or 0 if its value is of another type. Does not count as an access.
     pub fn elements(&mut self, key: &[u8], kind: Kind) -> usize {
         match self.open(key) {
-            Some(Value::Collection(collection)) if collection.kind() == kind => collection.len(),
+            Some(ValueRef::Collection(collection)) if collection.kind() == kind => collection.len(),
             _ => 0,
         }
     }
 
     /// Returns the value of a key. Does not count as an access.
-    fn open(&mut self, key: &[u8]) -> Option<Value<'_>> {
+    pub(super) fn open(&mut self, key: &[u8]) -> Option<ValueRef<'_>> {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         let handle = shard.find(hash, db, key, now, &store.budget)?;
@@ -206,11 +208,11 @@ impl Keyspace<'_> {
             if object.is_vacant() {
                 shard.buffer = object.into_buffer();
             } else {
-                self.note_and_write(name, None, object, 0);
+                self.note_and_write(name, None, object.into(), 0);
             }
             return Ok(Some(done));
         };
-        let change = |object: &mut Object| C::of_object(object).map(change);
+        let change = |object: &mut AnyObject| C::of_object(object.collection_mut()?).map(change);
         let done = shard.alter(name, handle, true, now, budget, change);
         let (done, bytes) = done.ok_or(Error::WrongType)?;
         shard.note_change(Key { db, name: key, hash }, bytes, now, budget);
@@ -243,7 +245,7 @@ impl Keyspace<'_> {
 
     /// Frees a collection; a large one after the shards are unlocked.
     pub fn discard(&mut self, collection: impl Data) {
-        let object = collection.into_object();
+        let object = collection.into_object().into();
         if let Some(shard) =
             self.guards.iter_mut().flatten().next().filter(|_| is_slow_to_free(&object))
         {
@@ -256,6 +258,16 @@ impl Keyspace<'_> {
     /// # Errors
     /// The shard has no cell left. Then nothing is changed.
     pub fn put_object(&mut self, key: &[u8], object: Object, expiry: u64) -> Result<(), Error> {
+        self.put_any(key, object.into(), expiry)
+    }
+
+    /// Does the same with a collection or an extension.
+    pub(crate) fn put_any(
+        &mut self,
+        key: &[u8],
+        object: AnyObject,
+        expiry: u64,
+    ) -> Result<(), Error> {
         let (store, hash, _, now) = self.prepare(key);
         if store.pool.is_crowded() {
             let shard = self.shard(hash);
@@ -269,7 +281,7 @@ impl Keyspace<'_> {
     }
 
     /// Does the same as [`Keyspace::put_object`], if there is a cell for the collection.
-    pub(super) fn store_object(&mut self, key: &[u8], object: Object, expiry: u64) {
+    pub(super) fn store_object(&mut self, key: &[u8], object: AnyObject, expiry: u64) {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         let found = shard.find(hash, db, key, now, &store.budget);
@@ -284,7 +296,7 @@ impl Keyspace<'_> {
         &mut self,
         name: Name<'_>,
         found: Option<u32>,
-        object: Object,
+        object: AnyObject,
         expires_at: u64,
     ) {
         let (store, hash, db, now) = self.prepare(name.key);

@@ -1,10 +1,10 @@
 //! Values outside the store, which can be put back exactly as they were.
 
 use super::Keyspace;
-use crate::collections::{Kind, Object};
+use crate::collections::Kind;
 use crate::store::content::{Content, Input};
 use crate::store::entry::Taken;
-use crate::store::{Access, Compressed, Form, LazyValue, Outline, Value};
+use crate::store::{Access, AnyObject, Compressed, Form, LazyValue, Outline, ValueRef, ValueType};
 use bytes::Bytes;
 
 /// A value with its deadline. A large one shares its memory with its clones.
@@ -18,15 +18,16 @@ pub(crate) struct Stored {
 #[derive(Clone)]
 enum Owned {
     Str(Bytes, Form),
-    Object(Object),
+    Object(AnyObject),
     Compressed(Compressed),
 }
 
 impl Owned {
-    fn of(value: Value<'_>, form: Form) -> Self {
+    fn of(value: ValueRef<'_>, form: Form) -> Self {
         match value {
-            Value::Str(string) => Owned::Str(string.to_bytes(), form),
-            Value::Collection(collection) => Owned::Object(collection.to_object()),
+            ValueRef::Str(string) => Owned::Str(string.to_bytes(), form),
+            ValueRef::Collection(collection) => Owned::Object(collection.to_object().into()),
+            ValueRef::Extension(extension) => Owned::Object(extension.into()),
         }
     }
 }
@@ -44,10 +45,10 @@ impl Stored {
         self.expires_at == 0 || self.expires_at > now
     }
 
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> ValueType {
         match &self.value {
-            Owned::Str(..) => Kind::String,
-            Owned::Object(object) => object.as_ref().kind(),
+            Owned::Str(..) => ValueType::Core(Kind::String),
+            Owned::Object(object) => object.value().kind(),
             Owned::Compressed(compressed) => compressed.as_ref().kind(),
         }
     }
@@ -72,7 +73,7 @@ impl Keyspace<'_> {
         let (taken, expires_at) = self.take_entry(key)?;
         let value = match taken {
             Taken::Str { value, form, .. } => Owned::Str(value, form),
-            Taken::Collection(object) => Owned::Object(object?),
+            Taken::Object(object) => Owned::Object(object?),
             Taken::Compressed(compressed) => Owned::Compressed(compressed),
         };
         Some(Stored { value, expires_at })

@@ -2,7 +2,7 @@
 
 use super::{Keyspace, Patch, Stored};
 use crate::store::reaper::Free;
-use crate::store::{Access, View};
+use crate::store::{Access, KeyView};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +52,7 @@ impl UndoLog {
         &mut self,
         keyspace: &mut Keyspace<'_>,
         key: &[u8],
-        patches: impl FnOnce(&View<'_>, &mut dyn FnMut(Patch)) -> Option<()>,
+        patches: impl FnOnce(&KeyView<'_>, &mut dyn FnMut(Patch)) -> Option<()>,
     ) {
         let (_, hash, db, _) = keyspace.prepare(key);
         let indexed = self.index.get(&(hash, db)).map(|&at| &self.originals[at]);

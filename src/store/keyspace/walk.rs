@@ -1,10 +1,9 @@
 //! Operations on all keys of a database. If no shards are locked, they lock one after another, each only briefly.
 
 use super::{Keyspace, Outline, View};
-use crate::collections::Kind;
 use crate::slot::{SlotSet, slot_of};
 use crate::store::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
-use crate::store::value::{Str, Value};
+use crate::store::value::{Str, Value, ValueType};
 use crate::store::{Budget, SHARDS, Shard, Store};
 use smallvec::SmallVec;
 
@@ -25,7 +24,7 @@ pub struct Visited<'a> {
 impl<'a> Visited<'a> {
     /// Returns its value and metadata.
     pub fn view(&self) -> View<'a> {
-        self.glimpse.outline().with(self.value)
+        self.glimpse.outline().with(self.value.into()).core()
     }
 }
 
@@ -40,7 +39,7 @@ pub(crate) struct Glimpse<'a> {
 }
 
 impl<'a> Glimpse<'a> {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> ValueType {
         self.shard.entries.lazy(self.handle).kind()
     }
 
@@ -74,7 +73,7 @@ pub(crate) trait KeyVisitor {
 impl<V: Visitor> KeyVisitor for V {
     fn visit(&mut self, glimpse: Glimpse<'_>) {
         let mut buffer = Vec::new();
-        let value = glimpse.shard.entries.lazy(glimpse.handle).open(&mut buffer);
+        let value = glimpse.shard.entries.lazy(glimpse.handle).open(&mut buffer).core();
         Visitor::visit(self, Visited { key: glimpse.key, value, glimpse });
     }
 
@@ -155,7 +154,10 @@ impl Keyspace<'_> {
         let Some(Some(shard)) = self.guards.get(at.shard()) else { return 0 };
         let next = shard.index.scan(at.position(), &shard.entries, |handle| {
             if shard.is_in(handle, self.db, self.now) {
-                visit(shard.entries.key(handle), shard.entries.lazy(handle).open(&mut Vec::new()));
+                visit(
+                    shard.entries.key(handle),
+                    shard.entries.lazy(handle).open(&mut Vec::new()).core(),
+                );
             }
         });
         next.map_or(ScanCursor::start_of(at.shard() + 1), |next| ScanCursor::at(at.shard(), next))

@@ -12,10 +12,10 @@ use crate::store::content::{Content, Input, TypeByte};
 use crate::store::entry::COPIED;
 use crate::store::meta::Meta;
 use crate::store::tags::Name;
-use crate::store::value::{Str, Value};
+use crate::store::value::{Str, ValueRef};
 use crate::store::{Budget, Error, stamp};
-use bytes::Bytes;
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// One read in so many leaves a value decompressed. Compressing it again takes as long as three reads.
@@ -82,7 +82,7 @@ pub(in crate::store) struct Job {
 }
 
 enum Old {
-    Plain(TypeByte, Bytes),
+    Plain(TypeByte, Vec<u8>),
     Compressed(Compressed),
 }
 
@@ -239,7 +239,7 @@ impl Shard {
     }
 
     /// Returns the bytes of a value that is not compressed, if it has a type and a length for that.
-    pub(in crate::store) fn compressible(&self, handle: u32) -> Option<Str<'_>> {
+    pub(in crate::store) fn compressible(&self, handle: u32) -> Option<Cow<'_, [u8]>> {
         let (_, bytes) = self.entries.plain_bytes(handle)?;
         let fits = VALUE_BYTES.contains(&bytes.len()) && !self.entries.meta(handle).has_long_key();
         fits.then_some(bytes)
@@ -279,7 +279,9 @@ impl Shard {
     fn job_with(&self, found: Found, handle: u32, encoder: Option<Arc<Encoder>>) -> Option<Job> {
         let old = match self.entries.compressed(handle) {
             Some(old) => Old::Compressed(old.to_owned()),
-            None => self.entries.plain_bytes(handle).map(|it| Old::Plain(it.0, it.1.to_bytes()))?,
+            None => {
+                self.entries.plain_bytes(handle).map(|it| Old::Plain(it.0, it.1.into_owned()))?
+            }
         };
         Some(Job { found, old, encoder, new: None })
     }
@@ -408,7 +410,12 @@ impl Shard {
 
     /// Returns the value of an entry that a client reads. Entries may move.
     #[inline]
-    pub(in crate::store) fn read(&mut self, handle: u32, now: u64, budget: &Budget) -> Value<'_> {
+    pub(in crate::store) fn read(
+        &mut self,
+        handle: u32,
+        now: u64,
+        budget: &Budget,
+    ) -> ValueRef<'_> {
         match self.entries.is_compressed(handle).then(|| self.read_compressed(handle, now, budget))
         {
             Some(Some(what)) => what.value(&self.entries.compressed.buffer),

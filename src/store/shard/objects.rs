@@ -6,8 +6,9 @@ use super::super::effect::Effect;
 use super::super::events::Classes;
 use super::super::evict::Touch;
 use super::super::journal::Extent;
+use super::super::object::AnyObject;
 use super::super::tags::Name;
-use super::super::value::Value;
+use super::super::value::ValueRef;
 use super::Shard;
 use crate::collections::{Collection, Due, Object};
 
@@ -27,7 +28,7 @@ impl Shard {
         is_access: bool,
         now: u64,
         budget: &Budget,
-        change: impl FnOnce(&mut Object) -> Option<(T, Effect)>,
+        change: impl FnOnce(&mut AnyObject) -> Option<(T, Effect)>,
     ) -> Option<(T, usize)> {
         let was_compressed = self.entries.is_compressed(handle);
         let handle = if was_compressed { self.expand(name, handle, now, budget)? } else { handle };
@@ -55,7 +56,7 @@ impl Shard {
                 (done?.0, is_vacant, 0)
             }
             None => {
-                let change = |object: &mut Object| (change(object), object.is_vacant());
+                let change = |object: &mut AnyObject| (change(object), object.is_vacant());
                 let ((done, is_vacant), outside) =
                     self.alter_large(name, handle, budget, change)?;
                 let (done, effect) = done?;
@@ -80,11 +81,11 @@ impl Shard {
         name: Name<'_>,
         handle: u32,
         budget: &Budget,
-        change: impl FnOnce(&mut Object) -> T,
+        change: impl FnOnce(&mut AnyObject) -> T,
     ) -> Option<(T, usize)> {
         let ((needed, done, next), [before, after]) = self.entries.change(handle, |object| {
-            let needed = object.as_ref().next_upkeep().is_some();
-            (needed, change(object), object.as_ref().next_upkeep())
+            let needed = object.next_upkeep().is_some();
+            (needed, change(object), object.next_upkeep())
         })?;
         if after != before {
             let list = self.entries.meta(handle).list();
@@ -102,12 +103,12 @@ impl Shard {
         &mut self,
         name: Name<'_>,
         found: Option<u32>,
-        object: Object,
+        object: AnyObject,
         expires_at: u64,
         now: u64,
         budget: &Budget,
     ) {
-        let (Name { hash, tag, key }, next) = (name, object.as_ref().next_upkeep());
+        let (Name { hash, tag, key }, next) = (name, object.next_upkeep());
         let mut object = Some(object);
         let value = self.entries.prepare_object(key, &mut object);
         let content = Content { tag, key, value, expires_at };
@@ -115,7 +116,7 @@ impl Shard {
             Some(handle) => self.replace(hash, handle, content, now, budget),
             None => self.insert(hash, content, now, budget),
         }
-        self.buffer = object.map_or_else(Vec::new, Object::into_buffer);
+        self.buffer = object.map_or_else(Vec::new, AnyObject::into_buffer);
         if next.is_some() {
             self.note_upkeep(name, next, budget);
         }
@@ -129,8 +130,8 @@ impl Shard {
         }
         // One that does is not compressed.
         match self.entries.lazy(handle).plain()? {
-            Value::Collection(collection) => collection.next_upkeep(),
-            Value::Str(_) => None,
+            ValueRef::Collection(collection) => collection.next_upkeep(),
+            ValueRef::Str(_) | ValueRef::Extension(_) => None,
         }
     }
 
@@ -187,8 +188,10 @@ impl Shard {
             }
             let found = self.index.find(name.hash, |handle| self.entries.is(handle, tag, &key));
             let value = found.and_then(|handle| Some((handle, self.entries.lazy(handle).plain()?)));
-            if let Some((handle, Value::Collection(Collection::Zset(_) | Collection::Stream(_)))) =
-                value
+            if let Some((
+                handle,
+                ValueRef::Collection(Collection::Zset(_) | Collection::Stream(_)),
+            )) = value
             {
                 if is_cleaned_up {
                     return true;
@@ -240,7 +243,7 @@ impl Shard {
         let notified = self.tags.db(name.tag).filter(|_| self.parts.events.wants_fields());
         let mut removed = Vec::new();
         let expired = self.alter(name, handle, false, now, budget, |object| {
-            let Object::Hash(hash) = object else { return None };
+            let Object::Hash(hash) = object.collection_mut()? else { return None };
             let fields = hash.expire_due_with(now, most, |field| {
                 removed.extend(journaled.or(notified).map(|_| field.to_vec()));
             });
@@ -267,12 +270,12 @@ impl Shard {
     /// Frees a part of what was removed from a sorted set or a stream. To clients, this is no change.
     fn clean_up_collection(&mut self, name: Name<'_>, handle: u32, now: u64, budget: &Budget) {
         let left = self.alter_large(name, handle, budget, |object| {
-            match object {
+            match object.collection_mut()? {
                 Object::Zset(zset) => zset.clean_up(),
                 Object::Stream(stream) => stream.clean_up(),
                 _ => {}
             }
-            object.as_ref().next_upkeep()
+            object.next_upkeep()
         });
         // Others that are due come first the next time.
         let next = left.and_then(|(next, _)| next).map(|due| Due { at: now, ..due });

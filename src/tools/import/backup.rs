@@ -5,12 +5,12 @@ use super::loader::Loader;
 use super::scratch::Scratch;
 use crate::command::lookup;
 use crate::dump::rdb::{self, Record as Imported};
-use crate::dump::{Assembly, Limits, encode_whole};
+use crate::dump::{Assembly, Limits, encode_for_node};
 use crate::journal::{Damaged, Edit, Key, Metadata, Record, Records};
 use crate::persistence::Summary;
 use crate::persistence::backup::{BackupReader, Header, Item};
 use crate::resp::ArgsBuf;
-use crate::store::Value;
+use crate::store::ValueRef;
 use anyhow::{Context, Result, bail, ensure};
 use std::io::BufRead;
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl Restorer<'_> {
             }
             (Record::Portion { .. }, _) | (_, Some(_)) => bail!(Damaged),
             (Record::String(key, metadata, text), _) => {
-                self.store(key, metadata, Value::Str(text.into()))?
+                self.store(key, metadata, ValueRef::Str(text.into()))?
             }
             (Record::Value(key, metadata, _), _) => {
                 self.arriving = Some((
@@ -91,7 +91,7 @@ impl Restorer<'_> {
         Ok(())
     }
 
-    fn store(&mut self, key: Key<'_>, metadata: Metadata, value: Value<'_>) -> Result<()> {
+    fn store(&mut self, key: Key<'_>, metadata: Metadata, value: ValueRef<'_>) -> Result<()> {
         let expires_at = metadata.deadline.unwrap_or(0);
         if (1..=self.loader.target.time).contains(&expires_at) {
             return self.execute(key, "unlink", &[b"UNLINK", key.name]);
@@ -101,7 +101,7 @@ impl Restorer<'_> {
             name: key.name.to_vec(),
             expires_at,
             idle_s: Some(metadata.idle_s),
-            payload: Ok(encode_whole(value)),
+            payload: Ok(encode_for_node(value)),
         }))
     }
 

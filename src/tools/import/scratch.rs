@@ -5,10 +5,10 @@ use super::target::dumped;
 use super::wire::text;
 use crate::client::reply::{Received, Reply};
 pub(super) use crate::command::Scratch;
-use crate::dump::encode_whole;
+use crate::dump::encode_for_node;
 use crate::dump::rdb::{Key, Record};
 use crate::resp::{ArgsBuf, Proto};
-use crate::store::{DATABASES_MAX, ScanCursor, Visited, Visitor};
+use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, ScanCursor};
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 
@@ -53,7 +53,7 @@ impl Scratch {
         for db in (0..DATABASES_MAX as u8).filter(|&db| sizes[usize::from(db)].keys > 0) {
             let (mut cursor, mut keys) = (ScanCursor::default(), Keys { db, found: Vec::new() });
             while !cursor.is_end() {
-                self.store.lock_none(db, now).visit(&mut cursor, &mut keys);
+                self.store.lock_none(db, now).visit_keys(&mut cursor, &mut keys);
                 for key in keys.found.drain(..) {
                     done += 1;
                     sink.show_added(done, total);
@@ -76,15 +76,15 @@ struct Keys {
     found: Vec<Key>,
 }
 
-impl Visitor for Keys {
-    fn visit(&mut self, visited: Visited<'_>) {
-        let view = visited.view();
+impl KeyVisitor for Keys {
+    fn visit(&mut self, visited: Glimpse<'_>) {
+        let view = visited.outline();
         self.found.push(Key {
             db: self.db.into(),
             name: visited.key.to_vec(),
             expires_at: view.expires_at.unwrap_or(0),
             idle_s: Some(view.idle_s),
-            payload: Ok(encode_whole(view.value)),
+            payload: Ok(encode_for_node(view.value.open(&mut Vec::new()))),
         });
     }
 

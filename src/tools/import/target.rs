@@ -9,7 +9,7 @@ use crate::client::human::thousands;
 use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
 use crate::cluster::Description;
-use crate::dump::{Decoded, Limits, Portions, Refusal, decode_or_explain};
+use crate::dump::{Limits, OwnedValue, Portions, Refusal, decode_or_explain};
 use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -341,7 +341,7 @@ impl Target {
         }
     }
 
-    fn store_pieces(&mut self, key: (u64, &[u8]), value: Decoded, last: &[&[u8]]) -> Result<()> {
+    fn store_pieces(&mut self, key: (u64, &[u8]), value: OwnedValue, last: &[&[u8]]) -> Result<()> {
         let (mut portions, mut portion, mut number, mut has_more) =
             (Portions::new(value), Vec::new(), 0u64, true);
         while has_more {
