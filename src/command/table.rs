@@ -531,7 +531,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[ERASE], of_extension(("json.clear", -2, WRITE, "8.0.0", "key [path]", "Empties arrays and objects, and sets numbers to 0."), json::change::clear)),
     container(("json.debug", -2, EXTENSION, "8.0.0", "subcommand", "Describes how documents are stored."), Group::Generic, introspect::help, &[
         local(("help", 2, EXTENSION | ANYTIME, "8.0.0", "", "Lists the subcommands."), Group::Generic, introspect::help),
-        on(&[GET], keyed(("memory", -3, EXTENSION | READONLY | VALUE, "8.0.0", "key [path]", "Returns the bytes that values take without compression."), Group::Generic, Keys::SUBCOMMAND, json::inspect::memory)),
+        on(&[GET], keyed(("memory", -3, EXTENSION | READONLY | VALUE, "8.0.0", "key [path]", "Returns the lengths of values as JSON, which is about the memory that they take."), Group::Generic, Keys::SUBCOMMAND, json::inspect::memory)),
     ]),
     on(&[ERASE], of_extension(("json.del", -2, WRITE, "8.0.0", "key [path]", "Removes values, by default the whole document."), json::change::del)),
     on(&[ERASE], of_extension(("json.forget", -2, WRITE, "8.0.0", "key [path]", "The same as JSON.DEL."), json::change::del)),

@@ -51,10 +51,15 @@ pub(crate) trait Extension: Any + Send + Sync {
     /// Returns a copy. Snapshots and transactions copy under a lock, so a large value must share its memory.
     fn copy(&self) -> Box<dyn Extension>;
 
-    /// Returns the value as one string, if that has at most `_bytes_max` bytes. The store keeps a short string in the
-    /// cell of its key, and compresses a cold one.
-    fn pack(&self, _bytes_max: usize) -> Option<Cow<'_, [u8]>> {
+    /// Returns the length of the value as one string, if it has such a form. The store keeps a short string in the cell
+    /// of its key, and compresses a cold one.
+    fn packed_len(&self) -> Option<usize> {
         None
+    }
+
+    /// Returns that string. It is asked for only if it has a length.
+    fn pack(&self) -> Cow<'_, [u8]> {
+        Cow::default()
     }
 
     /// Appends about `bytes` bytes of the value for the journal, and advances `cursor`, which starts at 0. Returns
@@ -136,11 +141,13 @@ impl<'a> ExtensionRef<'a> {
         (object as &dyn Any).downcast_ref()
     }
 
-    /// See [`Extension::pack`].
+    /// Returns the value as one string, if it has such a form of at most `bytes_max` bytes.
     pub(crate) fn pack(self, bytes_max: usize) -> Option<Cow<'a, [u8]>> {
         match self {
             ExtensionRef::Packed { bytes, .. } => (bytes.len() <= bytes_max).then(|| bytes.into()),
-            ExtensionRef::Object(object) => object.pack(bytes_max),
+            ExtensionRef::Object(object) => {
+                (object.packed_len()? <= bytes_max).then(|| object.pack())
+            }
         }
     }
 

@@ -126,7 +126,7 @@ impl Store {
         if !shard.is_live(handle, now) {
             return None;
         }
-        let bytes = shard.entries.full_charge(handle) as u64;
+        let bytes = shard.entries.reported_charge(handle) as u64;
         let kind = shard.entries.lazy(handle).kind();
         let elements = match (kind != Kind::String).then(|| shard.entries.open(handle)) {
             Some(ValueRef::Collection(collection)) => collection.len() as u64,

@@ -220,7 +220,7 @@ impl Shard {
                 policy if policy.is_lfu() => Some(super::stamp::count(stamp, now, budget.decay())),
                 _ => None,
             },
-            charged: self.entries.full_charge(handle),
+            charged: self.entries.reported_charge(handle),
             slack: self.entries.slack(handle),
             form: self.entries.form(handle),
         }

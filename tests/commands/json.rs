@@ -84,6 +84,7 @@ fn several_keys(cx: &mut Cx) {
     cx.ok("SET {t}text 1");
     cx.error("JSON.MSET {t}a $ 0 {t}text $ 0", WRONG_TYPE);
     refused(cx, "JSON.MSET {t}a $ 0 {t}b $[1] 0", "out of range");
+    cx.ok("LARDER CHECK-JSON {t}a $ 0");
     cx.arity("json.mset", &["JSON.MSET {t}a $ 0 {t}b $"]);
     cx.bulk("JSON.GET {t}a", r#"{"x":{"y":1}}"#);
     (0..9).for_each(|it| cx.ok(&format!("JSON.SET {{p}}{it} $ [{it}]")));

@@ -111,7 +111,7 @@ fn removed_commands_are_unknown_to_clients_and_scripts() {
 
 #[test]
 fn keys_move_out_and_in_unless_their_commands_are_removed() {
-    let home = Home::new("rename-command KEYS \"\"\nrename-command JSON.SET \"\"");
+    let home = Home::new("rename-command KEYS \"\"\nrename-command TS.ADD \"\"");
     let node = home.node();
     assert_eq!(node.conn().cmd("SET k v"), ok());
     has(&home.output(&["export", &node.addr, "out.rdb"]), "keys       1 ");

@@ -123,3 +123,12 @@ fn only_what_is_left_at_the_end_must_be_supported() {
     );
     assert_eq!(to.cmd("KEYS *").items(), [Value::Bulk("k".into())]);
 }
+
+#[test]
+fn an_item_that_a_full_filter_has_refused_is_no_failure() {
+    let (file, target) = (tempfile::NamedTempFile::new().unwrap(), Server::lone(&[]));
+    fs::write(&file, commands("BF.RESERVE f 0.01 1 NONSCALING; BF.ADD f fits; BF.ADD f refused"))
+        .unwrap();
+    import(&[text(file.path()), &target.addr], 0, &[]);
+    assert_eq!(target.conn().cmd("BF.EXISTS f fits").int(), 1);
+}

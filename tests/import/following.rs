@@ -281,6 +281,24 @@ fn an_unsupported_write_stops_it_by_name() {
     importer.fails("BUMP on key \"k\" of database 0, which Larder does not support");
 }
 
+/// The source has no modules, so it is told to propagate what they would.
+#[test]
+fn writes_of_documents_and_filters_are_followed() {
+    let (source, target) = (redis(&[]), Server::up(&[]));
+    let (from, mut importer) = (&mut source.conn(), Importer::start(&source, &target, &[]));
+    let writes =
+        "JSON.MSET a $ [1] b $ [2] c $ {}; JSON.ARRAPPEND a $ 5; JSON.MSET c $.x 3 b $[0] 4;
+        BF.RESERVE f 0.01 1 NONSCALING; BF.ADD f fits; BF.ADD f refused; BF.MADD f fits refused";
+    run(from, "SET first 1");
+    writes.split(';').for_each(|line| run(from, &format!("DEBUG REPLICATE {line}")));
+    run(from, "SET last 1");
+    importer.catch_up(from);
+    importer.finish();
+    let documents = target.conn().cmd("JSON.MGET a b c .");
+    assert!(documents.items().iter().map(Value::text).eq(["[1,5]", "[4]", r#"{"x":3}"#]));
+    assert_eq!(target.conn().cmd("BF.CARD f").int(), 1);
+}
+
 #[test]
 fn a_dead_or_frozen_importer_leaves_the_target_open() {
     let (source, targets) = (redis(&[]), [Server::up(&[]), Server::node(&[])]);

@@ -40,7 +40,8 @@ pub(super) const TYPES: [Type; 2] = [
         module: "bf",
         name: "MBbloom--",
         category: "bloom",
-        create: |bytes| format!("BF.RESERVE @ 1e-10 {}", bytes / 6),
+        // A smaller filter would take some new items for known ones.
+        create: |bytes| format!("BF.RESERVE @ 1e-10 {}", bytes.max(1500) / 6),
         change: "BF.ADD @ #",
         event: "bf.add",
         count: "BF.CARD @",
@@ -57,7 +58,8 @@ impl Type {
     }
 
     fn change(&self, key: &str) -> String {
-        self.change.replace('@', key).replace('#', &fastrand::u64(..).to_string())
+        thread_local!(static NEXT: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
+        self.change.replace('@', key).replace('#', &NEXT.replace(NEXT.get() + 1).to_string())
     }
 
     fn count(&self, key: &str) -> String {
@@ -91,7 +93,9 @@ fn is_a_value_like_any_other(server: &Server, of: &Type, bytes: usize) {
     run(conn, "FLUSHALL");
     run(conn, &of.create("first", bytes));
     run(conn, "EXPIRE first 1000");
+    let usage = run(conn, "MEMORY USAGE first");
     run(conn, "DEBUG COMPRESS");
+    assert_eq!(run(conn, "MEMORY USAGE first"), usage);
     assert_eq!(info(conn, "compression_values"), u64::from(of.is_compressed && bytes < 250_000));
     assert_eq!(run(conn, "TYPE first").text(), of.name);
     assert_eq!(

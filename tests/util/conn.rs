@@ -252,13 +252,19 @@ pub fn request(args: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
-/// Returns the words of a line. In double quotes, `\r \t \" \\ \xHH` are escapes.
+/// Returns the words of a line. In double quotes, `\r \t \" \\ \xHH` are escapes. A word in single quotes has none.
 fn words(line: &str) -> Vec<Vec<u8>> {
     let mut words = Vec::new();
     let mut chars = line.chars().peekable();
     while let Some(&first) = chars.peek() {
         if first.is_whitespace() {
             chars.next();
+            continue;
+        }
+        if first == '\'' {
+            words.push(
+                String::from_iter(chars.by_ref().skip(1).take_while(|&it| it != '\'')).into(),
+            );
             continue;
         }
         let (mut word, mut quoted) = (Vec::new(), false);

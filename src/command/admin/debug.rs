@@ -26,7 +26,7 @@ pub(crate) fn object(
         ValueRef::Collection(_) | ValueRef::Extension(_) => (std::ptr::null(), view.charged),
     };
     reply.simple(&format!(
-        "ValueRef at:{:p} refcount:1 encoding:{} serializedlength:{} lru:0 lru_seconds_idle:{}",
+        "Value at:{:p} refcount:1 encoding:{} serializedlength:{} lru:0 lru_seconds_idle:{}",
         at,
         encoding(view.value, view.form),
         len,

@@ -65,8 +65,12 @@ impl Extension for Document {
         Box::new(self.clone())
     }
 
-    fn pack(&self, bytes_max: usize) -> Option<Cow<'_, [u8]>> {
-        (self.text_len() <= bytes_max).then(|| self.root().text())
+    fn packed_len(&self) -> Option<usize> {
+        Some(self.text_len())
+    }
+
+    fn pack(&self) -> Cow<'_, [u8]> {
+        self.root().text()
     }
 
     fn write_portion(&self, out: &mut Vec<u8>, cursor: &mut u64, bytes: usize) -> bool {

@@ -127,7 +127,7 @@ fn text_and_tree_agree_on_any_path() {
 #[test]
 fn a_queue_in_a_document_takes_no_more_memory_over_time() {
     let mut document = Document::new(&text(&(1000..2000).collect()));
-    let (before, rng) = (document.root().memory(), &mut rng());
+    let (before, rng) = (document.memory(), &mut rng());
     for _ in 0..20_000 {
         let (mut plan, at) = (Plan::new(Work::unlimited()), rng.usize(..1000));
         let root = Path::DEFAULT.select(document.root(), &mut plan.work).unwrap().remove(0);
@@ -135,5 +135,5 @@ fn a_queue_in_a_document_takes_no_more_memory_over_time() {
         plan.insert_element(&root, 1000, b"1234").unwrap();
         plan.apply(&mut document);
     }
-    assert!(document.root().memory() < 2 * before);
+    assert!(document.memory() < 2 * before);
 }

@@ -198,14 +198,6 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// Returns the memory that the value takes in its document, without compression.
-    pub(crate) fn memory(self) -> usize {
-        match self {
-            Json::Text(text) => text.len(),
-            Json::Tree(tree) => tree.memory(),
-        }
-    }
-
     /// Passes the text to `take`, in pieces.
     #[inline]
     pub(crate) fn read(self, mut take: impl FnMut(&[u8])) {

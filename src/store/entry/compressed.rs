@@ -1,6 +1,7 @@
 //! Entries whose value is compressed: behind its type byte is the number of its dictionary in the shard, and its frame.
 
 use super::Entries;
+use crate::extensions::ExtensionRef;
 use crate::store::access::LazyValue;
 use crate::store::classes::cell_size;
 use crate::store::codec::{CompressedRef, Dictionary};
@@ -160,8 +161,27 @@ impl Entries {
     /// Returns the number of bytes that an entry takes without compression. It depends on lengths alone.
     pub(in crate::store) fn full_charge(&self, handle: u32) -> usize {
         let Some(compressed) = self.compressed(handle) else { return self.charge(handle) };
-        let (meta, len) = (self.meta(handle), compressed.len());
         let is_typed = compressed.what != TypeByte::of_string(Default::default());
+        self.charge_for_len(handle, compressed.len(), is_typed)
+    }
+
+    /// Returns the size that clients are told. An extension that may be compressed counts as a string of its length in
+    /// either state. Otherwise MEMORY USAGE would tell whether a guess at another user's value has shrunk.
+    #[inline]
+    pub(in crate::store) fn reported_charge(&self, handle: u32) -> usize {
+        if self.meta(handle).is_large()
+            && !self.meta(handle).has_long_key()
+            && let Some(ValueRef::Extension(ExtensionRef::Object(object))) =
+                self.lazy(handle).plain()
+            && let Some(len) = object.packed_len().filter(|len| VALUE_BYTES.contains(len))
+        {
+            return self.charge_for_len(handle, len, true);
+        }
+        self.full_charge(handle)
+    }
+
+    fn charge_for_len(&self, handle: u32, len: usize, is_typed: bool) -> usize {
+        let meta = self.meta(handle);
         let full = Meta::for_lengths(meta.key_len(), len, 0, meta.expires(), is_typed);
         cell_size(full.len()) + if full.is_large() { string_charge(len) } else { 0 }
     }

@@ -35,6 +35,9 @@ pub(super) fn apply(
                 step(&std::iter::once(&b"SET"[..]).chain(rest).collect::<Vec<_>>())
             })
         }
+        "json.mset" => keys.try_for_each(|at| {
+            step(&Vec::from_iter([args.at(0)].into_iter().chain(args.from(at).take(3))))
+        }),
         "smove" => {
             step(&[b"SREM", args.at(1), args.at(3)])?;
             step(&[b"SADD", args.at(2), args.at(3)])

@@ -221,6 +221,7 @@ impl State {
                 self.scratch.now = self.time_of(db, found, args, key);
                 match self.scratch.call(db, &args.from(0).collect::<Vec<_>>()) {
                     Ok(_) => return Ok(()),
+                    Err(error) if propagated::is_harmless(&error.to_string()) => return Ok(()),
                     // A source records only what has succeeded, so Larder lacks an option.
                     Err(error) => format!("a write by {} that fails here ({error})", name()),
                 }

@@ -3,7 +3,8 @@
 
 use super::skipped::name_key;
 use crate::command::{Found, flag, lookup};
-use crate::resp::{Args, ArgsBuf, parse_int};
+use crate::extensions::bloom::Full;
+use crate::resp::{Args, ArgsBuf, Error, parse_int};
 use anyhow::{Context, Result};
 
 /// Commands that change no data. A transaction needs no isolation while nobody else writes.
@@ -21,6 +22,11 @@ pub(super) fn is_write(db: &mut u64, args: Args<'_>) -> Result<bool> {
 /// Returns the row of a write, if Larder has it.
 pub(super) fn find(args: Args<'_>) -> Option<Found> {
     lookup(args).ok().filter(|found| found.row.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0)
+}
+
+/// Returns whether a source propagates a command even if it has failed there with this error.
+pub(super) fn is_harmless(error: &str) -> bool {
+    error.ends_with(&*Error::from(Full::Fixed).text())
 }
 
 pub(super) fn name(args: Args<'_>) -> String {

@@ -2,6 +2,7 @@
 
 use super::Rules;
 use super::lease::{ImportLease, explain};
+use super::propagated::is_harmless;
 use super::skipped::{Skipped, name_key};
 use super::wire::{Wire, databases, field, items, text};
 use crate::client::ClientOptions;
@@ -225,7 +226,7 @@ impl Target {
         self.is_changed |= count > 0;
         for Pending { command, db, key } in self.pending.drain(..count) {
             let reply = self.wire.receive()?;
-            if !reply.is_error() {
+            if !reply.is_error() || is_harmless(&text(&reply)) {
                 continue;
             }
             let (error, name) = (text(&reply), name_key(db, &key));

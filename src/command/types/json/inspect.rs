@@ -165,7 +165,7 @@ pub(crate) fn memory(
         None if question.path.is_legacy => reply.int(0),
         None => reply.array(0),
         root => question.ask(root, reply, |value, _, reply| {
-            reply.int(value.memory() as i64);
+            reply.int(value.text_len() as i64);
             Ok(())
         })?,
     }

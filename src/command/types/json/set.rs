@@ -4,6 +4,7 @@ use super::request::{Write, new_plan};
 use crate::command::options::{key, upper};
 use crate::command::row::Context;
 use crate::command::types::extensions::{make_room, put};
+use crate::extensions::Extension;
 use crate::extensions::json::{
     BYTES_MAX, Condition, Document, Json, Path, Plan, Precision, TYPE, Work, parse, parse_rounding,
 };
@@ -32,8 +33,8 @@ fn set_root(
     event: &str,
 ) -> Result<bool, Error> {
     let document = Document::new(text);
-    if document.root().memory() > args.payload_len() {
-        cx.keyspace.make_room(document.root().memory())?;
+    if document.heap_bytes() > args.payload_len() {
+        cx.keyspace.make_room(document.heap_bytes())?;
     }
     let expires_at = match (deadline(cx.keyspace, key(args))?, condition) {
         (Some(_), Condition::IfAbsent) | (None, Condition::IfPresent) => return Ok(false),
