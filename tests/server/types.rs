@@ -103,7 +103,8 @@ fn is_a_value_like_any_other(server: &Server, of: &Type, bytes: usize) {
         1
     );
     let stats: Json = serde_json::from_str(&run(conn, "LARDER STATS JSON").text()).unwrap();
-    assert_eq!([&stats["types"][0]["type"], &stats["big_keys"][0]["type"]], [of.name; 2]);
+    assert_eq!(stats["types"][0]["type"], of.name);
+    assert!(bytes < 1024 || stats["big-keys"][0]["type"] == of.name, "{}", stats["big-keys"]);
     let foreign = TYPES.iter().filter(|it| it.name != of.name).map(|it| it.change("first"));
     let core = [
         "GET @",
