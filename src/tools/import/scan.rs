@@ -50,7 +50,7 @@ pub(super) fn copy(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
 fn copy_libraries(wire: &mut Wire, loader: &mut Loader) -> Result<()> {
     match wire.ask("FUNCTION DUMP")? {
         Reply::Bulk(payload) => decode_libraries(&payload)
-            .map_err(|_| anyhow!("{} is newer than Redis 8.8 and Valkey 9.1", wire.addr))?
+            .map_err(|_| anyhow!("{} is newer than Redis 8.10 and Valkey 9.2", wire.addr))?
             .into_iter()
             .try_for_each(|code| loader.add(Record::Library(code))),
         refusal => {
