@@ -97,7 +97,8 @@ def redis_benchmark(port, load, requests, limit):
         out.seek(0)
         err.seek(0)
         printed, complaints = out.read(), [line for line in err.read().splitlines() if line not in HARMLESS]
-    rows = list(csv.DictReader(printed.splitlines()))
+    # The first column is the command, whose quotes redis-benchmark does not escape.
+    rows = list(csv.DictReader(printed.replace(f'"{" ".join(load.command)}"', "command").splitlines()))
     # It ends with code 1 on the first error reply.
     if child.returncode != 0 or complaints or len(rows) != 1:
         said = " / ".join([*printed.strip().splitlines(), *complaints])[-400:]

@@ -51,6 +51,7 @@ pub(crate) struct Export {
 pub(crate) struct Exported {
     pub(crate) keys: u64,
     pub(crate) keys_with_ttl: u64,
+    pub(crate) keys_of_modules: u64,
     pub(crate) fields_with_ttl: u64,
     pub(crate) databases: u64,
     pub(crate) libraries: u64,

@@ -121,6 +121,10 @@ impl Record {
         self.expiring_hash().is_some_and(|hash| hash.iter(self.now).next().is_none())
     }
 
+    pub(crate) fn needs_module(&self) -> bool {
+        matches!(self.value.value(), ValueRef::Extension(_))
+    }
+
     pub(crate) fn fields_with_ttl(&self) -> u64 {
         let fields = self.expiring_hash().into_iter().flat_map(|hash| hash.iter(self.now));
         fields.filter(|field| field.expires_at.is_some()).count() as u64

@@ -113,6 +113,12 @@ fn report(summary: &Exported) {
     print_line(&format!("  databases  {}", summary.databases));
     print_line(&format!("  libraries  {}", summary.libraries));
     print_line(&format!("  loads in   {readers}"));
+    if summary.keys_of_modules > 0 {
+        let keys = thousands(summary.keys_of_modules);
+        remark(&format!(
+            "keys that load only with a module, for JSON or Redis's Bloom filters: {keys}"
+        ));
+    }
     if field_ttls == Some(FieldTtls::Drop) && summary.fields_with_ttl > 0 {
         let fields = thousands(summary.fields_with_ttl);
         remark(&format!("hash fields whose TTL was dropped, so that they never expire: {fields}"));

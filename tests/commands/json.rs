@@ -153,6 +153,12 @@ fn large_documents(cx: &mut Cx) {
     cx.int("JSON.ARRAPPEND {t}d user17000.tags 7", 1);
     cx.ok("JSON.SET {t}d $.user100 null NX");
     cx.bulk("JSON.GET {t}copy", &model.to_string());
+    let change = |it: u32| (format!("user{it}"), serde_json::json!((it % 2 == 1).then_some(it)));
+    let patch: serde_json::Value = (10_000..200_000).map(change).collect();
+    for _ in 0..2 {
+        cx.ok(&format!("JSON.MERGE {{t}}copy $ '{patch}'"));
+        cx.int("JSON.OBJLEN {t}copy", 105_000);
+    }
     model
         .as_object_mut()
         .unwrap()

@@ -8,8 +8,11 @@ use super::text::{close, depth};
 use super::tree::Document;
 use super::value::{Json, JsonType};
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
+
+/// The lookups of a patch may cost as much as so many passes over their object.
+const LOOKUP_PASSES_MAX: usize = 8;
 
 /// When JSON.SET writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -231,9 +234,20 @@ impl Plan {
             return self.replace(old, value);
         }
         self.work.spend(patch.cost())?;
+        // Looking up each member of a large patch would take quadratic time, so one pass finds them all.
+        let mut by_name = None;
+        if patch.len() * old.value.cost() > LOOKUP_PASSES_MAX * old.value.text_len() {
+            self.work.spend(old.value.text_len())?;
+            by_name = Some(old.value.children().map(|it| (it.name, it)).collect::<HashMap<_, _>>());
+        }
         for member in patch.children() {
-            self.work.spend(old.value.cost())?;
-            match (old.value.member(member.name), member.value.json_type()) {
+            let child = match &by_name {
+                Some(by_name) => by_name.get(member.name).copied(),
+                None => {
+                    self.work.spend(old.value.cost()).map(|()| old.value.member(member.name))?
+                }
+            };
+            match (child, member.value.json_type()) {
                 (Some(child), JsonType::Null) => self.remove(&old.descend(child)),
                 (Some(child), _) => self.patch(&old.descend(child), member.value)?,
                 (None, JsonType::Null) => {}

@@ -73,7 +73,8 @@ impl Sink for Outlet {
     }
 
     fn end(&mut self, key: &Key<'_>) -> Result<()> {
-        frame(self, KEY, &[&key.fields_with_ttl.to_le_bytes(), &[key.has_ttl.into()], key.name])
+        let flags = u8::from(key.has_ttl) | u8::from(key.needs_module) << 1;
+        frame(self, KEY, &[&key.fields_with_ttl.to_le_bytes(), &[flags], key.name])
     }
 
     fn tick(&mut self) -> Result<()> {
@@ -138,10 +139,15 @@ impl Feed {
         Ok(match (tag, &content[..]) {
             (PORTION, bytes) => Frame::Portion(bytes),
             (KEY, bytes) => {
-                let (&[fields @ .., has_ttl], name) =
+                let (&[fields @ .., flags], name) =
                     bytes.split_first_chunk::<9>().context(GARBLED)?;
                 let fields_with_ttl = u64::from_le_bytes(fields);
-                Frame::Key(Key { name, has_ttl: has_ttl != 0, fields_with_ttl })
+                Frame::Key(Key {
+                    name,
+                    has_ttl: flags & 1 != 0,
+                    needs_module: flags & 2 != 0,
+                    fields_with_ttl,
+                })
             }
             (REACHED, &[a, b]) => Frame::Reached(u16::from_le_bytes([a, b])),
             (FAILED, text) => bail!("{}", String::from_utf8_lossy(text)),

@@ -35,6 +35,7 @@ pub(crate) struct Census {
 pub(crate) struct Key<'a> {
     pub(crate) name: &'a [u8],
     pub(crate) has_ttl: bool,
+    pub(crate) needs_module: bool,
     pub(crate) fields_with_ttl: u64,
 }
 
@@ -196,6 +197,7 @@ impl Sink for File {
             key.name[..key.name.len().min(200)].escape_ascii()
         );
         self.summary.keys += 1;
+        self.summary.keys_of_modules += u64::from(key.needs_module);
         self.summary.keys_with_ttl += u64::from(key.has_ttl);
         self.summary.fields_with_ttl += key.fields_with_ttl;
         Ok(())

@@ -174,7 +174,12 @@ impl Batch {
             );
             let (has_ttl, fields_with_ttl) =
                 (record.expires_at.is_some(), record.fields_with_ttl());
-            sink.end(&Key { name: &record.key, has_ttl, fields_with_ttl })?;
+            sink.end(&Key {
+                name: &record.key,
+                has_ttl,
+                needs_module: record.needs_module(),
+                fields_with_ttl,
+            })?;
         }
         sink.tick()
     }

@@ -6,10 +6,11 @@ use super::replay::Replay;
 use super::replica::{self, Feed};
 use super::spool::Spool;
 use super::target::OWN_TIME;
-use super::wire::{open_source, patience, text};
+use super::wire::{Wire, items, open_source, patience, text};
 use crate::client::ClientOptions;
 use crate::client::human::bytes;
 use crate::dump::rdb::{Reader, Record};
+use crate::extensions::bloom::Shape;
 use crate::resp::{Decoder, Limits};
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::{Buf, BytesMut};
@@ -69,13 +70,36 @@ pub(super) fn follow(source: &ClientOptions, loader: &mut Loader) -> Result<()> 
 }
 
 fn start(source: &ClientOptions, loader: &mut Loader, follows: bool) -> Result<Arc<Feed>> {
-    let info = text(&open_source(source)?.ask("INFO")?);
+    let mut wire = open_source(source)?;
+    let info = text(&wire.ask("INFO")?);
     if follows {
         check_role(source, Role::of(&info))?;
+        check_filter_defaults(&mut wire)?;
     }
     loader.look_at_source(&info)?;
     loader.progress.print(&format!("Waiting for a snapshot of {}.", source.addr));
     replica::start(source, follows)
+}
+
+/// A source passes BF.ADD on without its defaults, so with other ones the command would create another filter here.
+fn check_filter_defaults(wire: &mut Wire) -> Result<()> {
+    let Shape { error_rate, capacity, expansion, .. } = Shape::default();
+    let defaults = [
+        ("bf-error-rate", error_rate),
+        ("bf-initial-size", capacity as f64),
+        ("bf-expansion-factor", expansion.into()),
+    ];
+    for (name, default) in defaults {
+        let value = items(&wire.ask(&format!("CONFIG GET {name}"))?).get(1).map(text);
+        if value.and_then(|it| it.parse::<f64>().ok()).is_some_and(|it| it != default) {
+            bail!(
+                "{} has another {name} than {default}, so its new Bloom filters would differ here: set it to \
+                 {default}, or import without --follow",
+                wire.addr
+            );
+        }
+    }
+    Ok(())
 }
 
 fn check_role(source: &ClientOptions, role: Role) -> Result<()> {
