@@ -28,6 +28,7 @@ mod room;
 mod row;
 mod scratch;
 pub(crate) mod scripting;
+mod search;
 mod sentinel;
 mod slot_scan;
 mod table;

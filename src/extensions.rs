@@ -20,10 +20,11 @@ pub(crate) static TYPES: &[&ExtensionType] = &[&json::TYPE, &bloom::TYPE];
 /// The release of Redis whose modules the types follow, as MODULE LIST numbers it. Clients decide by it what to send.
 pub(crate) const MODULE_VERSION: i64 = 80800;
 
-/// Returns whether a registered type replaces the module at a path.
+/// Returns whether a registered type, or search, replaces the module at a path.
 pub(crate) fn replaces_module(path: &str) -> bool {
+    const SEARCH_FILES: [&str; 2] = ["redisearch.so", "libsearch.so"];
     let file = path.rsplit('/').next().unwrap_or(path);
-    TYPES.iter().any(|it| it.module_files.contains(&file))
+    TYPES.iter().any(|it| it.module_files.contains(&file)) || SEARCH_FILES.contains(&file)
 }
 
 /// Returns the type with this name in TYPE and in RDB files.

@@ -124,6 +124,7 @@
 //! - [`cluster`]: slots and their owners, as state machines; [`cluster::ClusterHandle`] connects workers and
 //!   membership.
 //! - `journal`: the keys of a store and their changes as a stream of records, for moves and snapshots.
+//! - `search`: indexes of hashes and documents, their queries, and the replies to these.
 //! - [`report`]: statistics of a server or a cluster as data: aggregated, and written as RESP, JSON or text.
 //! - [`stats`]: counters, latency histograms, slow log, clocks.
 //! - [`config`]: every parameter, defined once ([`config::PARAMS`]), and files in the syntax of redis.conf.
@@ -150,8 +151,8 @@
 //! # Invariants
 //!
 //! - The charge of a shard is the sum of its live cells, large values, buckets, and the memory of its policy;
-//!   `used_memory` is the sum over the shards. `store/check.rs` verifies a whole shard, and `store/model.rs` does so
-//!   after every step of random operations, next to a simple model.
+//!   `used_memory` is the sum over the shards and the indexes of search. `store/check.rs` verifies a whole shard, and
+//!   `store/model.rs` does so after every step of random operations, next to a simple model.
 //! - A cell is either free, or live: in the index, in at most one list and, if it expires, in one slot of the wheel.
 //! - Shards are locked in index order, and nobody waits for anything else while holding one. Scripts are the exception:
 //!   they lock shards on first access, so only one runs on a node at a time.
@@ -195,6 +196,7 @@ mod replication;
 pub mod report;
 pub mod resp;
 pub mod script;
+mod search;
 pub mod server;
 mod short;
 pub mod slot;
@@ -208,5 +210,7 @@ mod tools;
 pub use acl::model::check_acl_rules;
 #[cfg(fuzzing)]
 pub use extensions::model::{check_json, check_stored};
+#[cfg(fuzzing)]
+pub use search::model::check_search;
 #[cfg(fuzzing)]
 pub use {config::file::fuzz as fuzz_config, persistence::fuzz as fuzz_snapshot};

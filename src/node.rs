@@ -13,6 +13,7 @@ mod participant;
 mod prefetch;
 mod recording;
 mod relay;
+mod search;
 mod service;
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,7 @@
 
 mod compat;
 mod compression;
+mod indexes;
 mod interval;
 mod merge;
 mod render;
@@ -13,6 +14,7 @@ mod transactions;
 
 pub use compat::*;
 pub(crate) use compression::{PrefixSavings, Savings};
+pub(crate) use indexes::IndexReport;
 pub(crate) use interval::Interval;
 pub(crate) use merge::NodeStatistics;
 pub use render::Form;
@@ -45,6 +47,7 @@ pub const SECTIONS: &[(&str, &str)] = &[
     ("standbys", "the standby of each node, and the slots that have none in sync"),
     ("leases", "the leases of LEASEGET, and how they ended"),
     ("compression", "the memory that compression saves, also by key prefix"),
+    ("indexes", "the keys and the memory of each search index"),
 ];
 
 /// Number of prefixes reported: those with most memory, and as many of the most used.
@@ -92,6 +95,7 @@ pub(crate) struct Statistics {
     pub(crate) standbys: Option<Standbys>,
     pub(crate) leases: FillStats,
     pub(crate) compression: Savings,
+    pub(crate) indexes: Vec<IndexReport>,
 }
 
 /// The server that replies.

@@ -56,6 +56,20 @@ impl Entry {
     pub(crate) fn extension(&self) -> Option<&'static ExtensionType> {
         self.spec.has(flag::EXTENSION).then(|| extension_of(self.full_name))?
     }
+
+    /// Returns the module that has the command in Redis.
+    pub(crate) fn module(&self) -> Option<&'static str> {
+        let searches = self.spec.has(flag::SEARCH) && !self.spec.has(flag::ADMIN);
+        self.extension().map(|it| it.module).or(searches.then_some(SEARCH_MODULE))
+    }
+}
+
+/// The name of the module of search in Redis, and of its ACL category.
+pub(crate) const SEARCH_MODULE: &str = "search";
+
+/// Returns the modules of Redis that Larder has built in.
+pub(crate) fn modules() -> impl Iterator<Item = &'static str> {
+    TYPES.iter().map(|it| it.module).chain([SEARCH_MODULE])
 }
 
 /// Returns the registered type with whose prefix the full name of a command begins.
@@ -189,6 +203,8 @@ pub mod flag {
     /// Belongs to the registered type whose prefix its name has. Its group is `Generic`, since the public [`super::Group`]
     /// cannot get further variants.
     pub(crate) const EXTENSION: u64 = 1 << 42;
+    /// A command of search, which a cluster runs without the handler: at a coordinator, or with [`ADMIN`] at a node.
+    pub(crate) const SEARCH: u64 = 1 << 43;
     /// Turns the connection into an export. Needs [`BARRIER`].
     pub(crate) const EXPORTS: u64 = 1 << 47;
     /// Runs as a series of SCAN and UNLINK. Needs [`BARRIER`].

@@ -113,6 +113,8 @@ pub struct Server {
     pub(crate) denials: parking_lot::Mutex<auth::denials::Denials>,
     /// The users, settings and feature level of its cluster.
     pub(crate) metadata: metadata::MetadataHandle,
+    /// The indexes in that metadata.
+    pub(crate) search: crate::search::Catalog,
     /// Failed logins of clients.
     pub(crate) logins: Logins,
     /// Clients that monitor the commands of others.
@@ -233,6 +235,7 @@ impl Server {
             denials: Default::default(),
             transactions: Default::default(),
             metadata: metadata::MetadataHandle::default(),
+            search: crate::search::Catalog::new(workers),
             logins: Logins::default(),
             monitors: Monitors::default(),
             channels,

@@ -1,7 +1,7 @@
 //! What the names in rules such as `+@read` and `-config|set` stand for.
 
 use crate::extensions::TYPES;
-use crate::spec::{Entry, Group, Lock, flag};
+use crate::spec::{Entry, Group, Lock, SEARCH_MODULE, flag};
 
 /// The categories, in Redis's order.
 #[rustfmt::skip]
@@ -10,14 +10,17 @@ const CATEGORIES: [&str; 21] = [
     "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting",
 ];
 
-/// Returns those categories, and one for each registered type.
+/// Returns those categories, one for each registered type, and that of search.
 pub(crate) fn all_categories() -> Vec<&'static str> {
-    CATEGORIES.into_iter().chain(TYPES.iter().map(|it| it.category)).collect()
+    CATEGORIES
+        .into_iter()
+        .chain(TYPES.iter().map(|it| it.category))
+        .chain([SEARCH_MODULE])
+        .collect()
 }
 
 /// Categories of Redis and Valkey that rules may name although they are empty here, so that their files load.
-pub(super) const FOREIGN: [&str; 7] =
-    ["array", "cms", "cuckoo", "search", "tdigest", "timeseries", "topk"];
+pub(super) const FOREIGN: [&str; 6] = ["array", "cms", "cuckoo", "tdigest", "timeseries", "topk"];
 
 /// Returns the commands of a category. The subcommands of DEBUG and LARDER have the categories of these: `+@read` must
 /// not allow any of them.
@@ -35,11 +38,12 @@ pub(crate) fn members<'a>(commands: &'a [Entry], category: &str) -> Vec<&'a Entr
 /// Returns the ACL categories of a command, without the `@`, in Redis's order.
 pub(crate) fn categories(entry: &Entry) -> Vec<&'static str> {
     let row = entry.spec;
-    if let Some(extension) = entry.extension() {
+    if let Some(category) = entry.extension().map(|it| it.category).or(entry.module()) {
         // As in Redis, these are not `slow`: a user with `-@slow` may use them.
         let access = if row.has(flag::WRITE) { "write" } else { "read" };
         let fast = row.has(flag::FAST).then_some("fast");
-        return [Some(access), fast, Some(extension.category)].into_iter().flatten().collect();
+        let dangerous = row.has(flag::DANGEROUS).then_some("dangerous");
+        return [Some(access), fast, dangerous, Some(category)].into_iter().flatten().collect();
     }
     // A container does nothing itself.
     let is_of = |group| row.group == group && entry.subcommands == 0;

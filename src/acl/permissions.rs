@@ -126,6 +126,10 @@ impl Permissions {
         self.0.iter().any(|grant| grant.commands[usize::from(id)] && grant.has_key(key, WRITE))
     }
 
+    pub(crate) fn allow_read(&self, id: u16, key: &[u8]) -> bool {
+        self.0.iter().any(|grant| grant.commands[usize::from(id)] && grant.has_key(key, READ))
+    }
+
     pub(crate) fn have_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.0.iter().any(|grant| grant.has_channel(name, is_pattern))
     }

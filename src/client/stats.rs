@@ -3,6 +3,7 @@
 mod compression;
 mod fills;
 mod gauge;
+mod indexes;
 mod info;
 pub(crate) mod json;
 mod live;
@@ -98,6 +99,7 @@ fn extras(answer: &source::Answer, terminal: Terminal) -> String {
     let all = answer.report.standbys.as_ref();
     let standbys = all.map(|all| paint::text(standbys::lines(all, terminal.width), terminal));
     compression::text(answer, terminal)
+        + &indexes::text(answer, terminal)
         + &fills::text(answer, terminal)
         + &standbys.unwrap_or_default()
         + &transactions::text(answer, terminal)

@@ -1,5 +1,5 @@
-//! What the authority stores for all members beside the slot table: the feature level, users and settings. It has a
-//! version of its own, since each new epoch cancels every WATCH.
+//! What the authority stores for all members beside the slot table: the feature level, users, settings and indexes.
+//! It has a version of its own, since each new epoch cancels every WATCH.
 //!
 //! 1. A member sends an [`Edit`] to the authority, which makes the result durable.
 //! 2. From then on, every grant brings the result to a member that lacks it. Heartbeats confirm it.
@@ -11,6 +11,7 @@
 use super::migration::colocation::{self, Proposal};
 use crate::acl;
 use crate::report::AutomaticRule;
+use crate::search::{Definition, Definitions};
 use crate::slot::Rules;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +69,8 @@ pub(crate) struct Metadata {
     /// How often keys have moved for other rules of `colocate`.
     #[serde(default)]
     pub(crate) rule_changes: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) indexes: Definitions,
 }
 
 /// The value of a parameter.
@@ -109,6 +112,9 @@ pub(crate) enum Edit {
     Propose(Option<Proposal>),
     /// The authority's own rules of `colocate`.
     Automatic(Vec<AutomaticRule>),
+    CreateIndex(Definition),
+    /// Removes the indexes that have these ids.
+    DropIndexes(Vec<u64>),
     /// Raises the feature level.
     Upgrade(u16),
     /// The copy of a member, for an authority that has lost edits with its directory.
@@ -128,10 +134,11 @@ pub(crate) struct Patch {
 }
 
 impl Patch {
-    /// Returns the size of its users and settings.
+    /// Returns the size of its users, settings and indexes.
     pub(crate) fn bytes(&self) -> usize {
         let settings = self.next.settings.values().map(|setting| &setting.value);
-        self.next.users.iter().flatten().chain(&self.removed).chain(settings).map(String::len).sum()
+        let texts = self.next.users.iter().flatten().chain(&self.removed).chain(settings);
+        texts.map(String::len).chain(self.next.indexes.iter().map(Definition::bytes)).sum()
     }
 }
 

@@ -39,6 +39,7 @@ fn flag_names(row: &Spec) -> Vec<&'static str> {
         (flag::READONLY, "readonly"),
         (flag::DENYOOM, "denyoom"),
         (flag::EXTENSION, "module"),
+        (flag::SEARCH, "module"),
         (flag::ADMIN, "admin"),
         (flag::PUBSUB, "pubsub"),
         (flag::NO_SCRIPT, "noscript"),
@@ -234,7 +235,7 @@ pub(super) fn list(
         (2, _) => Box::new(|_| true),
         (5, Some(_)) if !args.is(2, "FILTERBY") => return Err(Error::SYNTAX),
         (5, Some(_)) if args.is(3, "MODULE") => {
-            Box::new(|entry| entry.extension().is_some_and(|it| args.is(4, it.module)))
+            Box::new(|entry| entry.module().is_some_and(|it| args.is(4, it)))
         }
         (5, Some(category)) if args.is(3, "ACLCAT") => Box::new(move |entry: &Entry| {
             let mut names = categories(entry).into_iter();

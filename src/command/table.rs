@@ -8,7 +8,6 @@ use super::index::Index;
 use super::pubsub;
 use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
 use super::scripting::{functions, libraries, scripts, trial};
-use super::sentinel;
 use super::types::streams::{self, deleting, groups, info, read};
 use super::types::strings::{compare, fills, lcs, numbers, set};
 use super::types::{bitfield, bits, bloom, json};
@@ -19,6 +18,7 @@ use super::types::{zset_algebra, zset_ranges, zsets};
 use super::{clients, cluster, connection, expire, introspect, keys};
 use super::{databases, dump, export, parcel, purge};
 use super::{replicas, tracking, transactions, users};
+use super::{search, sentinel};
 use crate::resp::{Args, Error};
 use crate::spec::flag::*;
 use crate::spec::tip::*;
@@ -213,6 +213,13 @@ const fn checked(command: Command, check: Check) -> Command {
 /// Returns a command that both nodes and coordinators execute locally.
 const fn local(about: About, group: Group, handler: Handler) -> Command {
     row(about, group, Keys::NONE, Route::Local, Lock::None, handler)
+}
+
+/// Returns a command of search. It sees the client's earlier writes, so it waits for their replies.
+const fn of_search(about: About) -> Command {
+    let command = local(about, Group::Generic, search::refuse);
+    let flags = command.spec.flags | SEARCH | BARRIER | NO_MULTI | NO_SCRIPT;
+    Command { spec: Spec { flags, ..command.spec }, ..command }
 }
 
 /// Returns a command about the clients of a server, or of all coordinators.
@@ -563,6 +570,13 @@ pub static COMMANDS: &[Command] = &[
     on(&[EXTEND], growing(of_extension(("bf.reserve", -4, UPDATE, "8.0.0", "key error-rate capacity [EXPANSION expansion] [NONSCALING]", "Creates a Bloom filter for a number of items."), bloom::reserve), bloom::reserve_growth)),
     on(&[GET], of_extension(("bf.scandump", 3, READONLY | VALUE, "8.0.0", "key iterator", "Returns the next part of a Bloom filter, beginning with the iterator 0."), bloom::scandump)),
 
+    of_search(("ft._list", 1, READONLY, "8.0.0", "", "Lists the search indexes.")),
+    of_search(("ft.aggregate", -3, READONLY, "8.0.0", "index query [argument [argument ...]]", "Groups, filters and sorts the matches of a query.")),
+    of_search(("ft.create", -2, WRITE, "8.0.0", "index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] SCHEMA field type [field type ...]", "Creates a search index of hashes or JSON documents.")),
+    of_search(("ft.dropindex", -2, WRITE | DANGEROUS, "8.0.0", "index [DD]", "Removes a search index, and with DD also its keys.")),
+    of_search(("ft.info", 2, READONLY, "8.0.0", "index", "Returns the definition and the size of a search index.")),
+    of_search(("ft.search", -3, READONLY, "8.0.0", "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN count field [field ...]] [SORTBY field [ASC | DESC]] [LIMIT offset num] [PARAMS count name value [name value ...]] [TIMEOUT milliseconds] [DIALECT dialect]", "Finds keys by their tags, numbers, words, places and vectors.")),
+
     on(&[GET, PUT], apart(keys::check_copy, ZERO, growing(keyed(("copy", -3, WRITE | NAMES_DB | DENYOOM, "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copies a value to another key."), Group::Generic, Keys::TWO, keys::copy), keys::copy_growth))),
     on(&[REMOVE], split(("del", -2, WRITE | BY_KEY | AGG_SUM, "1.0.0", "key [key ...]", "Deletes keys."), Group::Generic, Keys::ALL, Merge::Sum, keys::del)),
     on(&[GET], keyed(("dump", 2, READONLY | VALUE | ANY_OUTPUT, "2.6.0", "key", "Returns a value in the format of Redis's snapshots, for RESTORE."), Group::Generic, Keys::ONE, dump::dump)),
@@ -822,6 +836,7 @@ pub static COMMANDS: &[Command] = &[
         // Without WRITE, the journal records the value instead of the last piece.
         on(&[PUT], keyed(("piece", -6, ADMIN | MAY_REPLICATE | NO_MULTI | NO_SCRIPT, "7.4.0", "key number bytes <MORE | PART | LAST deadline idle-seconds>", "Takes a piece of a large value during an import, and stores the value after the last one."), Group::Generic, Keys::SUBCOMMAND, intake::piece)),
         on(&[GET], keyed(("check-json", -5, ADMIN | READONLY | NO_SCRIPT, "7.4.0", "key path value [key path value ...]", "Checks a node's share of a JSON.MSET across nodes, and changes nothing."), Group::Generic, SUBCOMMAND_TRIPLES, json::set::check_mset)),
+        of_search(("search", -5, ADMIN | READONLY, "7.4.0", "question command index [argument [argument ...]]", "Returns a node's share of a search, for its coordinator.")),
         on(&[GET], keyed(("fetch", -5, ADMIN | READONLY | VALUE | NO_SCRIPT, "7.4.0", "key bytes <KEY | VALUE | TYPE | STRING | LEFT | RIGHT | FIELD field | MEMBER member>", "Returns what a coordinator needs of a key for a command across nodes, unless it takes more bytes than this."), Group::Generic, Keys::SUBCOMMAND, parcel::fetch)),
         on(&[PUT], growing(keyed(("put", 4, ADMIN | WRITE | DENYOOM | NO_SCRIPT, "7.4.0", "key parcel", "Sets a key to a value that FETCH has returned, with its TTL."), Group::Generic, Keys::SUBCOMMAND, parcel::put), parcel::put_growth)),
         local(("protected", -3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "epoch [SYNC | LOG | STANDBY-LOG]", "Counts the slots of that table which this node serves with a standby in sync, or with logs. Coordinators send it for WAIT and WAITAOF."), Group::Cluster, replicas::protected),

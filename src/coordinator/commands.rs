@@ -12,6 +12,7 @@ mod order;
 mod peers;
 mod replicas;
 mod scanning;
+mod searching;
 mod subscribing;
 mod tracking;
 mod unlocked;
@@ -379,6 +380,12 @@ impl Coordinator {
             }
             Route::Local if found.row.has(flag::REPLICAS) => {
                 self.wait_for_standbys(call, found, args)
+            }
+            Route::Local
+                if found.row.flags & (flag::SEARCH | flag::ADMIN) == flag::SEARCH
+                    && call.server.cluster_handle().is_some() =>
+            {
+                self.search(call, found, args)
             }
             // EXEC gets here only without MULTI.
             Route::Local | Route::Transaction => {

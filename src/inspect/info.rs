@@ -1,8 +1,9 @@
 //! The text of INFO, with the sections and fields that tools read.
 
 use crate::config::Setting;
-use crate::extensions::{MODULE_VERSION, TYPES};
+use crate::extensions::MODULE_VERSION;
 use crate::resp::REDIS_VERSION;
+use crate::spec::modules;
 use crate::state::{Client, Server, SyncPolicy, Topic};
 use crate::stats::{Stats, process};
 use crate::store::{Keyspace, Policy};
@@ -67,9 +68,9 @@ pub(crate) fn render_with(
             "stats" => stats_section(server, node, keyspace, &mut body),
             "replication" => super::replication::section(server, &mut body),
             "cpu" => cpu_section(&mut body),
-            "modules" => TYPES.iter().try_for_each(|it| {
+            "modules" => modules().try_for_each(|name| {
                 let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
-                write!(body, "module:name={},ver={MODULE_VERSION},{rest}\r\n", it.module)
+                write!(body, "module:name={name},ver={MODULE_VERSION},{rest}\r\n")
             }),
             "commandstats" => commandstats_section(server, &mut body),
             "errorstats" => errorstats_section(server, &mut body),

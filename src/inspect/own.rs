@@ -50,6 +50,7 @@ impl Statistics {
             };
             report.add_keys(server, form, store, &ages);
         }
+        report.indexes = server.search.reports();
         report.transactions = Transactions::of(server);
         report.standbys = server.cluster_handle().and_then(|cluster| cluster.standbys());
         report.leases = server.store.as_ref().map(|store| store.fills.stats()).unwrap_or_default();

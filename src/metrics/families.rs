@@ -7,7 +7,9 @@
 
 use super::histogram::Histogram;
 use crate::cluster::Warning;
-use crate::report::{Ages, PrefixReport, Savings, Standbys, Statistics, Transactions, TypeReport};
+use crate::report::{
+    Ages, IndexReport, PrefixReport, Savings, Standbys, Statistics, Transactions, TypeReport,
+};
 use crate::state::{LogStatus, SaveStatus};
 use crate::stats::process;
 use crate::store::FillStats;
@@ -148,6 +150,7 @@ impl Figures {
             out.ages(&report.ages);
             out.prefixes(&report.prefixes.list);
             out.compression(&report.compression);
+            out.indexes(&report.indexes);
             out.types(&report.types);
             out.curve(report);
             out.extremes(report);
@@ -309,6 +312,20 @@ impl Families {
             ("larder_prefix_saved", Some(Unit::Bytes), "Memory that compression saves, by prefix"),
             prefixes.map(|it| (vec![("prefix", it.prefix.as_str())], gauge(it.saved_bytes))),
         );
+    }
+
+    fn indexes(&mut self, all: &[IndexReport]) {
+        let mut each = |about, value: fn(&IndexReport) -> u64| {
+            self.each(
+                about,
+                all.iter().map(|it| (vec![("index", it.name.as_str())], gauge(value(it)))),
+            );
+        };
+        each(("larder_index_keys", None, "Keys in a search index"), |it| it.keys);
+        each(("larder_index_malformed_keys", None, "Keys that a search index leaves out"), |it| {
+            it.failures
+        });
+        each(("larder_index_memory", Some(Unit::Bytes), "Memory of a search index"), |it| it.bytes);
     }
 
     fn fills(&mut self, all: &FillStats) {

@@ -211,6 +211,10 @@ impl Node {
                     keyspace.release();
                     return self.take_part(call, *args);
                 }
+                if found.row.has(flag::SEARCH | flag::ADMIN) {
+                    keyspace.release();
+                    return self.search(call, found, *args);
+                }
                 if found.row.has(flag::REPLICAS)
                     && let Some(outcome) = self.wait_for_standby(call, (found, *args))
                 {

@@ -27,6 +27,8 @@ pub(crate) struct Header {
     /// As in an ACL file.
     pub(crate) users: String,
     pub(crate) settings: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) indexes: crate::search::Definitions,
 }
 
 /// Returns whether a file that begins with these bytes is a backup.

@@ -14,6 +14,7 @@ use crate::config::{Setting, format_size};
 use crate::dump::aof::RedisFiles;
 use crate::dump::rdb::{Key, Reader, Record};
 use crate::resp::ErrorCode;
+use crate::search;
 use crate::slot::SlotSet;
 use crate::state::Server;
 use crate::store::{DATABASES_MAX, Policy, Store};
@@ -176,6 +177,9 @@ fn load(server: &Server, read: impl FnOnce(Take<'_>) -> Result<()>, maxmemory: u
             Record::Library(code) => library(server, &code)
                 .and_then(|library| server.scripts.libraries.add(vec![library], true, false))
                 .map_err(|error| anyhow!("a library of functions: {}", error.text()))?,
+            Record::Module(name) if name == search::RDB_MODULE => {
+                tracing::warn!("{}", search::NOT_IN_FILES)
+            }
             Record::Module(name) => bail!("it has data of the module {name}"),
             Record::Time(_) | Record::Selected(_) | Record::Preamble { .. } => {}
         }

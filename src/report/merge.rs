@@ -36,6 +36,7 @@ impl Statistics {
             own.cache.add(&report.cache);
             own.leases.add(&report.leases);
             own.compression.add(report.compression);
+            report.indexes.into_iter().for_each(|index| index.add_to(&mut own.indexes));
             if let Some((sum, its)) = own.transactions.as_mut().zip(report.transactions.as_ref()) {
                 sum.add_node(&addr, its);
             }

@@ -281,6 +281,11 @@ impl Budget {
         self.used.fetch_sub(bytes, Relaxed);
     }
 
+    /// Changes the charge for memory outside of the shards. Eviction makes room for it later.
+    pub(crate) fn recharge(&self, before: usize, after: usize) {
+        if after > before { self.charge(after - before) } else { self.release(before - after) }
+    }
+
     /// Notes a change of the memory that removed elements take in a shard.
     pub(super) fn note_garbage(&self, before: usize, after: usize) {
         // A decrease wraps around, which is a subtraction.

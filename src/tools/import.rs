@@ -10,6 +10,7 @@ mod directories;
 mod file;
 mod findings;
 mod follow;
+mod indexes;
 mod input;
 mod lease;
 mod loader;

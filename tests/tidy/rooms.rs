@@ -25,6 +25,7 @@ const ROOMS: &[&str] = &[
     "state",
     "cluster",
     "journal",
+    "search",
     "report",
     "stats",
     "config",

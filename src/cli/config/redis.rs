@@ -8,7 +8,7 @@ pub(super) const SAVE: &str = "3600 1 300 100 60 10000";
 pub(super) const REFUSED: [(&str, &str, &str); 7] = [
     ("cluster-enabled", "no", "Larder forms clusters by `cluster-key-file` and `join`: use these, and `cluster-mode yes` at coordinators for clients of Redis Cluster"),
     ("import-mode", "no", "remove the line: `larder import` holds back expiry by itself"),
-    ("loadmodule", "", "there are no modules, but JSON and Bloom filters are built in, without options: remove the line if no application needs this one"),
+    ("loadmodule", "", "there are no modules, but JSON, search and Bloom filters are built in, without options: remove the line if no application needs this one"),
     ("rdma-port", "0", "RDMA is not supported: remove the line, and use `port`"),
     ("replicaof", "no one", "remove the line: in a cluster, use `standby yes`; to copy a server, `larder import`"),
     ("tls-auth-clients-user", "off", "certificates do not name users: remove the line, and let clients use AUTH"),

@@ -6,10 +6,11 @@ use crate::command::row::Context;
 use crate::command::row::Walk;
 use crate::command::walk::{Flush, at_once};
 use crate::config::Setting;
-use crate::extensions::{MODULE_VERSION, TYPES};
+use crate::extensions::MODULE_VERSION;
 use crate::inspect::doctor;
 use crate::inspect::info;
 use crate::resp::{Args, Error, Reply};
+use crate::spec::modules;
 use crate::state::{AtStop, Role};
 use crate::stats::process;
 use crate::store::Access;
@@ -220,10 +221,10 @@ pub(crate) fn module_list(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.array(TYPES.len());
-    for extension in TYPES {
+    reply.array(modules().count());
+    for module in modules() {
         reply.map(4);
-        ["name", extension.module, "ver"].iter().for_each(|it| reply.bulk(it.as_bytes()));
+        ["name", module, "ver"].iter().for_each(|it| reply.bulk(it.as_bytes()));
         reply.int(MODULE_VERSION);
         ["path", "", "args"].iter().for_each(|it| reply.bulk(it.as_bytes()));
         reply.array(0);

@@ -122,6 +122,10 @@ impl Path {
         Ok(Path { steps, is_legacy, regexes: parser.regexes })
     }
 
+    pub(crate) fn has_regexes(&self) -> bool {
+        self.regexes > 0
+    }
+
     pub(crate) fn is_root(&self) -> bool {
         self.steps.is_empty()
     }

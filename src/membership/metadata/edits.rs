@@ -3,6 +3,7 @@
 use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
 use crate::config::{LOG_NEEDS_LEVEL, Setting, asks_for_log, find, format_size};
+use crate::search::add_definition;
 use crate::server::now_us;
 use crate::slot::overlap;
 
@@ -71,6 +72,10 @@ pub(crate) fn edited(
         Edit::Flag(name, value) => {
             next.settings.insert(name, StoredSetting { value, version: 0 });
         }
+        Edit::CreateIndex(index) => {
+            add_definition(&mut next.indexes, index).map_err(|error| error.text().into_owned())?;
+        }
+        Edit::DropIndexes(ids) => next.indexes.retain(|index| !ids.contains(&index.id)),
         Edit::Propose(proposal) => next.proposal = proposal,
         Edit::Automatic(rules) => next.automatic = rules,
         Edit::Unset(names) => {

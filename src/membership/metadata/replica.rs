@@ -262,6 +262,10 @@ impl Replica {
         if next.settings != last.settings {
             self.apply_settings(&last, &next);
         }
+        if next.indexes != last.indexes {
+            let installed = self.server.search.install(&next.indexes, self.server.store.as_ref());
+            installed.map_err(|error| anyhow!("an index: {}", error.text()))?;
+        }
         self.server.metadata.publish(next);
         Ok(())
     }

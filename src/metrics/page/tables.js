@@ -1,4 +1,4 @@
-// The tables of keys, prefixes, slow requests and commands.
+// The tables of keys, prefixes, indexes, slow requests and commands.
 
 import { byId, element, faint, showTable, update, withBar } from "./dom.js";
 import { age, bytes, count, hitRatio, latency, percent } from "./format.js";
@@ -56,6 +56,18 @@ function showPrefixes({ prefixes: { list, sampled, exact }, compression }) {
   ]);
 }
 
+/** @param {Stats} report */
+function showIndexes({ indexes }) {
+  byId("search").hidden = !indexes.length;
+  showTable("indexes", indexes, "", [
+    { title: "Index", value: (row) => row.name, show: name },
+    { title: "Keys", value: (row) => row.keys, show: count },
+    { title: "Memory", value: (row) => row.bytes, show: bytes },
+    { title: "Malformed keys", value: (row) => row.failures, show: count },
+    { title: "Built", value: (row) => row.built, show: (share) => percent(share) },
+  ]);
+}
+
 /** @param {Live} live */
 function showSlow({ slow, report, points }) {
   const now = points[points.length - 1].at_ms / 1000;
@@ -74,6 +86,7 @@ function showSlow({ slow, report, points }) {
 export function showTables(live) {
   showKeys(live.report);
   showPrefixes(live.report);
+  showIndexes(live.report);
   showSlow(live);
   showTable("commands", [...live.report.commands].sort((a, b) => b.calls - a.calls), "No requests yet.", [
     { title: "Command", value: (row) => row.name.toUpperCase().replace("|", " "), show: name },

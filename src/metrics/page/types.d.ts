@@ -24,6 +24,7 @@ interface Stats {
   cache: Usage;
   commands: { name: string; calls: number; rejected: number; failed: number; latency: Latency }[];
   prefixes: { sampled: number; exact: boolean; list: Prefix[] };
+  indexes: { name: string; keys: number; failures: number; bytes: number; built: number }[];
   compression: { values: number; saved_bytes: number; prefixes: { prefix: string; saved_bytes: number }[] };
   curve: { reads: number; tracked: number; points: { times: number; bytes: number; hit_ratio: number }[] };
   "hot-keys": { key: string; node: string; uses: number; share: number }[];

@@ -298,8 +298,9 @@ impl Write for Replies<'_> {
 
 fn send(server: &Server, outlet: &mut Outlet, nodes: &mut [impl Node]) -> Result<()> {
     let now = || server.now_us() / 1000;
+    let indexes = server.metadata.current().indexes.clone();
     let (mut header, mut slots) =
-        (Header { unix_ms: now(), users: server.users.text(), ..Header::default() }, 0);
+        (Header { unix_ms: now(), users: server.users.text(), indexes, ..Header::default() }, 0);
     for node in nodes.iter_mut() {
         slots += usize::from(node.execute(Order::Begin, &mut |json| {
             let own: Header = serde_json::from_slice(json)?;

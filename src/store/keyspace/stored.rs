@@ -2,6 +2,7 @@
 
 use super::Keyspace;
 use crate::collections::Kind;
+use crate::store::Store;
 use crate::store::content::{Content, Input};
 use crate::store::entry::Taken;
 use crate::store::{Access, AnyObject, Compressed, Form, LazyValue, Outline, ValueRef, ValueType};
@@ -45,6 +46,19 @@ impl Stored {
         self.expires_at == 0 || self.expires_at > now
     }
 
+    pub(crate) fn expires_at(&self) -> Option<u64> {
+        (self.expires_at != 0).then_some(self.expires_at)
+    }
+
+    /// Returns the value, for which it may need a buffer.
+    pub(crate) fn open<'a>(&'a self, buffer: &'a mut Vec<u8>) -> ValueRef<'a> {
+        match &self.value {
+            Owned::Str(string, _) => ValueRef::Str(string.into()),
+            Owned::Object(object) => object.value(),
+            Owned::Compressed(compressed) => compressed.open(buffer),
+        }
+    }
+
     pub(crate) fn kind(&self) -> ValueType {
         match &self.value {
             Owned::Str(..) => ValueType::Core(Kind::String),
@@ -59,6 +73,20 @@ impl Stored {
             Owned::Object(object) => object.heap_bytes(),
             Owned::Compressed(compressed) => compressed.frame.len(),
         }
+    }
+}
+
+impl Store {
+    /// Returns a clone of a value of a wanted type, even if it has expired. Counts as nothing. No shard may be locked.
+    pub(crate) fn copy_if(
+        &self,
+        db: u8,
+        key: &[u8],
+        now: u64,
+        is_wanted: impl Fn(ValueType) -> bool,
+    ) -> Option<Stored> {
+        let keyspace = self.lock_keys(db, now, std::iter::once(key));
+        keyspace.view_stored(key).filter(|it| is_wanted(it.value.kind())).map(Stored::of)
     }
 }
 

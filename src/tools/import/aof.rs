@@ -1,6 +1,7 @@
 //! Append-only files as the source. Their keys are known only at the end, so their commands run on a store of the
 //! importer first. A damaged file therefore changes nothing, and its FLUSHALL cannot remove keys of the target.
 
+use super::indexes;
 use super::input::{Input, open};
 use super::propagated::{self, number};
 use super::scratch::Scratch;
@@ -99,12 +100,13 @@ struct State {
     total: Option<u64>,
     /// No command has followed a base.
     is_bare_base: bool,
+    has_indexes: bool,
 }
 
 impl State {
     fn new(total: Option<u64>) -> Self {
         let (scratch, missing) = Default::default();
-        State { scratch, missing, done: 0, total, is_bare_base: false }
+        State { scratch, missing, done: 0, total, is_bare_base: false, has_indexes: false }
     }
 
     fn read(&mut self, mut input: Input, is_last: bool, sink: &mut dyn Sink) -> Result<()> {
@@ -199,6 +201,14 @@ impl State {
             !args.is(0, "EVAL") && !args.is(0, "EVALSHA"),
             "it has a script instead of its writes: run BGREWRITEAOF"
         );
+        if indexes::is_creation(args) || indexes::is_drop(args) {
+            ensure!(
+                !args.is(2, "DD"),
+                "it has FT.DROPINDEX instead of the deleted keys: run BGREWRITEAOF"
+            );
+            self.has_indexes = true;
+            return Ok(());
+        }
         let Some(found) = propagated::find(args) else {
             let key = args.get(1).with_context(|| format!("Larder does not support {}", name()))?;
             self.leave_out(db, key, &format!("a write by {}", name()));
@@ -288,6 +298,9 @@ impl State {
     }
 
     fn send(self, sink: &mut dyn Sink) -> Result<()> {
+        if self.has_indexes {
+            sink.add(Record::Module(crate::search::RDB_MODULE.to_owned()))?;
+        }
         for (&db, keys) in &self.missing {
             keys.iter().try_for_each(|(key, why)| sink.skip(db, key, why))?;
         }

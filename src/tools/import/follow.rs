@@ -78,7 +78,10 @@ fn start(source: &ClientOptions, loader: &mut Loader, follows: bool) -> Result<A
     }
     loader.look_at_source(&info)?;
     loader.progress.print(&format!("Waiting for a snapshot of {}.", source.addr));
-    replica::start(source, follows)
+    let feed = replica::start(source, follows)?;
+    // Only now: an index that the source creates later is among the commands after the snapshot.
+    loader.copy_indexes(&mut open_source(source)?)?;
+    Ok(feed)
 }
 
 /// A source passes BF.ADD on without its defaults, so with other ones the command would create another filter here.

@@ -1,15 +1,17 @@
 //! Stores the records of any source in the target, and reports progress and the result.
 
 use super::Rules;
+use super::indexes;
 use super::position::Role;
 use super::skipped::Skipped;
 use super::target::{Stored, Target};
-use super::wire::field;
+use super::wire::{Wire, field};
 use crate::client::ClientOptions;
 use crate::client::human::{bytes, duration, thousands};
 use crate::client::outcome::remark;
 use crate::client::progress::Progress;
 use crate::dump::rdb::{Key, Record};
+use crate::search;
 use anyhow::{Context, Result, bail};
 use std::time::{Duration, Instant};
 
@@ -26,6 +28,8 @@ pub(super) struct Loader {
     bytes: u64,
     expired: u64,
     libraries: u64,
+    /// The indexes have been copied, or the user has been told that they are not.
+    has_handled_indexes: bool,
     /// The last line of the output, if it is not the summary.
     pub(super) farewell: Option<String>,
 }
@@ -41,6 +45,7 @@ impl Loader {
             bytes: 0,
             expired: 0,
             libraries: 0,
+            has_handled_indexes: false,
             farewell: None,
         })
     }
@@ -71,6 +76,11 @@ impl Loader {
             ));
         }
         Ok(())
+    }
+
+    pub(super) fn copy_indexes(&mut self, source: &mut Wire) -> Result<()> {
+        self.has_handled_indexes = true;
+        indexes::copy(source, &mut self.target)
     }
 
     fn has_expired(&self, record: &Record) -> bool {
@@ -106,6 +116,10 @@ impl Loader {
                 let loaded = self.target.call_all(0, &[b"FUNCTION", b"LOAD", b"REPLACE", &code]);
                 loaded
                     .with_context(|| format!("cannot load the library \"{}\"", head.escape_ascii()))
+            }
+            Record::Module(_) if !std::mem::replace(&mut self.has_handled_indexes, true) => {
+                remark(search::NOT_IN_FILES);
+                Ok(())
             }
             _ => Ok(()),
         }
@@ -163,7 +177,9 @@ fn skip(record: &Record, databases: u64, skipped: &mut Skipped) -> Result<bool> 
         Record::Key(key) if key.db >= databases => {
             skipped.add_key(key.db, &key.name, &format!("a database above {}", databases - 1))?;
         }
-        Record::Module(name) => skipped.add(&format!("module {name}"), "data outside of keys")?,
+        Record::Module(name) if name != search::RDB_MODULE => {
+            skipped.add(&format!("module {name}"), "data outside of keys")?
+        }
         _ => return Ok(false),
     }
     Ok(true)

@@ -1,10 +1,10 @@
 //! Applies the commands that a source sends to its replicas.
 
-use super::across;
 use super::propagated::{self, number};
 use super::scratch::Scratch;
 use super::skipped::name_key;
 use super::target::Target;
+use super::{across, indexes};
 use crate::command::Found;
 use crate::resp::{Args, ArgsBuf};
 use crate::slot::slot_of;
@@ -24,6 +24,11 @@ impl Replay {
     pub(super) fn apply(&mut self, target: &mut Target, args: Args<'_>) -> Result<()> {
         if !propagated::is_write(&mut self.db, args)? {
             return Ok(());
+        }
+        if indexes::is_creation(args) {
+            return indexes::create(target, args.at(1), &Vec::from_iter(args.from(2)));
+        } else if indexes::is_drop(args) {
+            return indexes::remove(target, args);
         }
         let ordinary = propagated::ordinary(args);
         let args = ordinary.as_ref().map_or(args, ArgsBuf::args);

@@ -7,7 +7,7 @@ use super::input::{self, Input};
 use super::loader::{Loader, counted};
 use super::scratch::Scratch;
 use super::wire::{items, text};
-use super::{Rules, conclude};
+use super::{Rules, conclude, indexes};
 use crate::acl;
 use crate::client::ClientOptions;
 use crate::client::human::thousands;
@@ -36,7 +36,7 @@ pub(crate) struct Request {
     /// `None` only checks the source.
     pub(crate) target: Option<ClientOptions>,
     pub(crate) merges: bool,
-    /// Leaves the users and settings of the target as they are.
+    /// Leaves the users, settings and indexes of the target as they are.
     pub(crate) keys_only: bool,
     /// Goes on although it locks its own user out, or slots are missing.
     pub(crate) is_forced: bool,
@@ -208,12 +208,16 @@ fn describe(name: &str, header: &Header, summary: &Summary, libraries: &[String]
     let users = acl::by_name(&header.users).unwrap_or_default();
     let users = users.keys().map(|name| String::from_utf8_lossy(name).into_owned()).collect();
     let settings = header.settings.iter().map(|(name, value)| format!("{name} {value}")).collect();
+    let indexes = header.indexes.iter().map(|it| it.name.clone()).collect();
     print_line(&format!("{name} is a whole backup."));
     print_line(&format!("  time       {}", moment(summary.unix_ms)));
     print_line(&format!("  keys       {}", thousands(summary.keys)));
-    for (title, all) in
-        [("libraries", libraries.to_vec()), ("users", users), ("settings", settings)]
-    {
+    for (title, all) in [
+        ("libraries", libraries.to_vec()),
+        ("users", users),
+        ("settings", settings),
+        ("indexes", indexes),
+    ] {
         let text = if all.is_empty() { "none".to_owned() } else { all.join(", ") };
         print_line(&format!("  {title:11}{}", text.replace(char::is_control, "?")));
     }
@@ -229,7 +233,7 @@ fn load(
     let cannot_read = || format!("cannot restore {}", input.name);
     let (reader, mut header) = BackupReader::open(&mut input.reader).with_context(cannot_read)?;
     if request.keys_only {
-        (header.users, header.settings) = Default::default();
+        (header.users, header.settings, header.indexes) = Default::default();
     }
     let own = login.user.as_deref().unwrap_or("default");
     let default = loader.target.ask(&[b"ACL", b"GETUSER", b"default"])?;
@@ -255,6 +259,10 @@ fn load(
         } else if reply.is_error() {
             bail!("cannot set {name}: {error}. --keys-only leaves the settings out");
         }
+    }
+    // Before the keys, so that the target knows how much memory each of them takes.
+    for index in &header.indexes {
+        indexes::create(&mut loader.target, index.name.as_bytes(), &index.arguments)?;
     }
     let end =
         match backup::load((reader, &header), input.bytes, loader).with_context(cannot_read)? {

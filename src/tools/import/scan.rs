@@ -25,6 +25,7 @@ pub(super) fn copy(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
     }
     loader.look_at_source(&info)?;
     copy_libraries(&mut wire, loader)?;
+    loader.copy_indexes(&mut wire)?;
     let total = databases(&info).map(|(_, keys)| keys).reduce(u64::saturating_add);
     let has_deadlines = !wire.ask("PEXPIRETIME key")?.is_error();
     let mut scan = Scan { wire, loader, has_deadlines, done: 0, total };

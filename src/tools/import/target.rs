@@ -212,7 +212,7 @@ impl Target {
         Ok(self.wire.queue(&request))
     }
 
-    fn select(&mut self, db: u64) -> Result<()> {
+    pub(super) fn select(&mut self, db: u64) -> Result<()> {
         self.begin()?;
         if std::mem::replace(&mut self.db, db) != db {
             self.wire.queue_line(&format!("SELECT {db}"));

@@ -1,0 +1,344 @@
+//! The `FT.*` commands at a coordinator. Each runs as a task, for which the client's later requests wait.
+//!
+//! A scan may take long, so it goes to each node on a lane instead of a shared link. It changes nothing, so the
+//! coordinator simply asks all nodes again until their answers fit together.
+
+use crate::cluster::metadata::Edit;
+use crate::command::{self, Found};
+use crate::config::Setting;
+use crate::coordinator::Coordinator;
+use crate::coordinator::link::class::Class;
+use crate::coordinator::plan::gather::Caller;
+use crate::coordinator::plan::{Planned, Stop};
+use crate::coordinator::router::Router;
+use crate::coordinator::router::lane::{self, Lane};
+use crate::durable::deferred;
+use crate::resp::{self, Args, ArgsBuf, Error, ErrorCode, Output, Proto, Reply, raw};
+use crate::search::{
+    self, Allowance, Answer, Definition, Known, Question, Request, Schema, Wanted,
+};
+use crate::server::failure::NodeReply;
+use crate::server::{Call, Outcome, Server, sleep};
+use crate::state::User;
+use crate::stats::Timestamp;
+use bytes::{Bytes, BytesMut};
+use futures_util::future::try_join_all;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The pause before the nodes are asked again.
+const PAUSE: Duration = Duration::from_millis(20);
+/// More bytes than this are parsed or merged on another thread, so that the worker's other clients do not wait.
+const INLINE_BYTES_MAX: usize = 32 << 10;
+/// So many keys are touched or deleted by one request.
+const KEYS_AT_ONCE: usize = 1000;
+/// FT.DROPINDEX with DD looks for so many keys at a time.
+const DELETED_PAGE: usize = 20_000;
+const MOVING: Error =
+    Error::new("TRYAGAIN not all slots are served just now: see `larder cluster status`");
+
+impl Coordinator {
+    #[cold]
+    pub(super) fn search(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+        if call.session.db() != 0 && found.full_name != "ft._list" {
+            return call.refuse(Error::new("ERR Cannot create or use an index on db != 0"));
+        }
+        call.session.client.note_command(found.id);
+        let request = args.to_owned();
+        let task = Task {
+            router: self.router.clone(),
+            caller: Caller::reserve(call, found.id, request.memory(), false),
+            class: call.session.link_class,
+            user: call.session.user.clone(),
+            found,
+        };
+        tokio::task::spawn_local(async move {
+            let reply =
+                task.run(request.args()).await.unwrap_or_else(|error| raw::encode_error(&error));
+            task.caller.answer(&reply, Timestamp::now());
+        });
+        Outcome::UnderWay
+    }
+}
+
+/// Changes the indexes of the cluster, and waits until all members know.
+pub(super) async fn edit(server: &Server, edit: Edit) -> Result<(), Error> {
+    if let Some(why) = deferred::reason() {
+        return Err(Error::from(format!("MISCONF This server {why}. No index was changed")));
+    }
+    server
+        .metadata
+        .submit(edit)
+        .await
+        .map_err(|_| Error::CLUSTER_DOWN)?
+        .map(drop)
+        .map_err(Error::from)
+}
+
+/// Runs work whose time grows with `bytes`.
+async fn compute<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    if bytes <= INLINE_BYTES_MAX {
+        return work();
+    }
+    tokio::task::spawn_blocking(work).await.unwrap_or(Err(Error::CLUSTER_DOWN))
+}
+
+/// Turns an error reply into an error. A request that has lost its connection counts as one to repeat.
+fn checked(reply: NodeReply) -> Result<Bytes, Error> {
+    let reply = reply.map_err(|_| Error::CLUSTER_DOWN)?;
+    match reply.strip_prefix(b"-") {
+        Some(text) => Err(Error::from_parts(&[text.trim_ascii_end()])),
+        None => Ok(reply),
+    }
+}
+
+struct Task {
+    router: Rc<Router>,
+    caller: Caller,
+    class: Class,
+    user: Arc<User>,
+    found: Found,
+}
+
+impl Task {
+    fn server(&self) -> &Server {
+        self.router.server()
+    }
+
+    fn allowance(&self, timeout: Duration) -> Allowance {
+        let bytes = self.server().config.number_of(Setting::GatherMax) as usize;
+        Allowance { deadline: Instant::now() + timeout, bytes }
+    }
+
+    async fn run(&self, args: Args<'_>) -> Result<Bytes, Error> {
+        // Without a grant, this member may have missed an index that another client has just created or dropped.
+        self.persist(async || {
+            self.server().metadata.is_granted().then_some(()).ok_or(Error::CLUSTER_DOWN)
+        })
+        .await?;
+        let mut output = Output::default();
+        let reply = &mut Reply::new(&mut output, self.caller.proto());
+        match self.found.full_name {
+            "ft._list" => {
+                let names = self.server().search.names();
+                reply.set(names.len());
+                names.iter().for_each(|name| reply.bulk(name.as_bytes()));
+            }
+            "ft.create" => self.create(args).await.map(|()| reply.ok())?,
+            "ft.dropindex" => self.drop_index(args).await.map(|()| reply.ok())?,
+            "ft.info" => {
+                let (index, allowance) =
+                    (self.find(args)?, self.allowance(search::TIMEOUT_DEFAULT));
+                let answer = self
+                    .persist(async || self.ask(&index, &Wanted::Info, args, allowance).await)
+                    .await?;
+                search::write_info(args.at(1), &index.schema, &answer, reply);
+            }
+            _ => return self.query(args).await,
+        }
+        Ok(output.take())
+    }
+
+    fn find(&self, args: Args<'_>) -> Result<Known, Error> {
+        self.server().search.find(args.at(1)).ok_or_else(|| search::not_found(args.at(1)))
+    }
+
+    /// Keeps a user from creating or dropping an index of the keys of others.
+    fn check_prefixes(&self, schema: &Schema) -> Result<(), Error> {
+        let patterns = schema.prefixes.iter().map(|prefix| [prefix, &b"*"[..]].concat());
+        match patterns.into_iter().find(|it| !self.user.permissions.allow_read(self.found.id, it)) {
+            Some(pattern) => Err(Error::from(format!(
+                "NOPERM this user may not read all keys of the index: it needs ~{}",
+                pattern[..pattern.len().min(128)].escape_ascii()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    async fn create(&self, args: Args<'_>) -> Result<(), Error> {
+        let definition = Definition::new(args)?;
+        self.check_prefixes(&Schema::parse(&definition.arguments)?)?;
+        if self.server().metadata.level() < search::LEVEL {
+            return Err(Error::from(format!(
+                "ERR indexes need feature level {}: when all members run this release, run `larder cluster upgrade`",
+                search::LEVEL
+            )));
+        }
+        edit(self.server(), Edit::CreateIndex(definition)).await
+    }
+
+    async fn drop_index(&self, args: Args<'_>) -> Result<(), Error> {
+        // Earlier releases of redis-py send an empty argument instead of none.
+        if args.len() > 3 || args.get(2).is_some_and(|it| !it.is_empty()) && !args.is(2, "DD") {
+            return Err(Error::new("ERR Unknown argument: FT.DROPINDEX takes only DD"));
+        }
+        let index = self.find(args)?;
+        self.check_prefixes(&index.schema)?;
+        if args.is(2, "DD") {
+            self.delete_keys(&index, args.at(1)).await?;
+        }
+        edit(self.server(), Edit::DropIndexes(vec![index.id])).await
+    }
+
+    async fn delete_keys(&self, index: &Known, name: &[u8]) -> Result<(), Error> {
+        let count = DELETED_PAGE.to_string();
+        let request = ArgsBuf::build(&[
+            b"FT.SEARCH",
+            name,
+            b"*",
+            b"NOCONTENT",
+            b"LIMIT",
+            b"0",
+            count.as_bytes(),
+        ]);
+        loop {
+            let allowance = self.allowance(search::TIMEOUT_DEFAULT);
+            let keys = self
+                .gather(index, &Wanted::Rows(None), request.args(), allowance)
+                .await?
+                .into_keys();
+            if !keys.iter().all(|key| self.user.permissions.allow_write(self.found.id, key)) {
+                return Err(Error::new("NOPERM this user may not delete all keys of the index"));
+            }
+            for keys in keys.chunks(KEYS_AT_ONCE) {
+                self.persist(async || self.send("UNLINK", keys).await).await?;
+            }
+            if keys.len() < DELETED_PAGE {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn query(&self, args: Args<'_>) -> Result<Bytes, Error> {
+        let index = self.find(args)?;
+        let (schema, owned) = (index.schema.clone(), args.to_owned());
+        let request =
+            compute(args.payload_len(), move || Request::parse(owned.args(), &schema)).await?;
+        let (allowance, proto) = (self.allowance(request.timeout), self.caller.proto());
+        let mut corpus = None;
+        if request.needs_corpus() && self.router.sole().is_none() {
+            corpus = Some(self.gather(&index, &Wanted::Corpus, args, allowance).await?.corpus);
+        }
+        let answer = self.gather(&index, &Wanted::Rows(corpus), args, allowance).await?;
+        let (reply, keys) = compute(answer.bytes() + args.payload_len(), move || {
+            let mut output = Output::default();
+            let keys = search::write_results(
+                &request,
+                answer,
+                allowance,
+                &mut Reply::new(&mut output, proto),
+            )?;
+            Ok((output.take(), keys))
+        })
+        .await?;
+        // Only now is it known which candidates are hits. If a node misses that, the reply is still right.
+        for keys in keys.chunks(KEYS_AT_ONCE) {
+            self.send("TOUCH", keys).await.ok();
+        }
+        Ok(reply)
+    }
+
+    /// Sends a command to the nodes of some keys.
+    async fn send(&self, name: &str, keys: &[Vec<u8>]) -> Result<(), Error> {
+        let words: Vec<_> =
+            [name.as_bytes()].into_iter().chain(keys.iter().map(Vec::as_slice)).collect();
+        let request = ArgsBuf::build(&words);
+        match self.router.plan(self.class, command::lookup(request.args())?, 0, request.args()) {
+            Ok(Planned::Parts(parts, join)) => {
+                checked(Ok(self.router.ask(&self.caller, self.class, parts, join).await)).map(drop)
+            }
+            Err(Stop::Fail(error)) => Err(error),
+            _ => Err(MOVING),
+        }
+    }
+
+    /// Repeats an attempt while slots move or a standby takes over, for as long as other requests wait then.
+    async fn persist<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
+        let mut first_failure = None;
+        loop {
+            match attempt().await {
+                Err(error)
+                    if matches!(error.kind(), ErrorCode::TryAgain | ErrorCode::ClusterDown) =>
+                {
+                    let since = *first_failure.get_or_insert_with(Timestamp::now);
+                    if self.router.is_overdue(since, Timestamp::now())
+                        || self.server().lacks_quorum()
+                    {
+                        return Err(error);
+                    }
+                }
+                result => return result,
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns the answer for all keys. While the index is being built, it waits.
+    async fn gather(
+        &self,
+        index: &Known,
+        wanted: &Wanted,
+        args: Args<'_>,
+        allowance: Allowance,
+    ) -> Result<Answer, Error> {
+        let mut timed_out = search::TIMED_OUT;
+        loop {
+            let asked = self.persist(async || self.ask(index, wanted, args, allowance).await).await;
+            let answer = asked
+                .map_err(|error| if error == search::TIMED_OUT { timed_out } else { error })?;
+            let Err(building) = answer.check_built() else { return Ok(answer) };
+            timed_out = building;
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Asks all owners once, and merges their answers.
+    async fn ask(
+        &self,
+        index: &Known,
+        wanted: &Wanted,
+        args: Args<'_>,
+        allowance: Allowance,
+    ) -> Result<Answer, Error> {
+        allowance.check_time()?;
+        if self.find(args)?.id != index.id {
+            return Err(search::not_found(args.at(1)));
+        }
+        if self.router.routes().awaits_any_takeover() {
+            return Err(Error::CLUSTER_DOWN);
+        }
+        let time_left = allowance.deadline.saturating_duration_since(Instant::now());
+        let question = search::encode(&Question {
+            index: index.id,
+            wanted: wanted.clone(),
+            user: self.user.limits.clone(),
+            command: self.found.full_name.to_owned(),
+            timeout_ms: time_left.as_millis() as u32 + 1,
+            bytes_max: allowance.bytes,
+        })?;
+        let words: Vec<_> =
+            [b"LARDER", &b"SEARCH"[..], &question].into_iter().chain(args.from(0)).collect();
+        let mut request = BytesMut::new();
+        resp::encode(&mut request, words.into_iter());
+        let nodes = 0..self.router.routes().table().nodes().len();
+        let lanes: Vec<_> = nodes.map(|node| Lane::new(node, &self.router, Proto::Resp2)).collect();
+        let of_node =
+            async |lane: &Lane| checked(lane::answer(lane.ask(Proto::Resp2, 0, &request, 1)).await);
+        let replies = tokio::select! {
+            replies = try_join_all(lanes.iter().map(of_node)) => replies?,
+            () = sleep(time_left) => return Err(search::TIMED_OUT),
+        };
+        drop(lanes);
+        compute(replies.iter().map(Bytes::len).sum(), move || {
+            // A lane whose connection has ended replies with a null.
+            let answers =
+                replies.iter().map(|it| search::decode(raw::text(it).ok_or(Error::CLUSTER_DOWN)?));
+            Answer::merge(answers.collect::<Result<_, _>>()?).ok_or(MOVING)
+        })
+        .await
+    }
+}

@@ -1,0 +1,90 @@
+//! `LARDER SEARCH`: a node's share of a search. It runs on a thread of its own, so the worker serves others meanwhile.
+
+use super::member::NO_LEASE;
+use super::{Node, locked};
+use crate::cluster::now_ms;
+use crate::command::{self, Found};
+use crate::resp::{Args, Error, Output, Reply};
+use crate::search::{self, Allowance, Question, Scope};
+use crate::server::{Call, Outcome, Server};
+use crate::slot::Rules;
+use crate::state::transactions::ledger::Slots;
+use bytes::Bytes;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+/// The position of the client's request among the arguments.
+const REQUEST: usize = 3;
+const OUTDATED: Error = Error::new("TRYAGAIN slots or indexes have just changed");
+
+impl Node {
+    #[cold]
+    pub(super) fn search(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+        if self.store.request_each(0, call.now).is_err() {
+            return call.reject_request(call.server.scripts.running.busy());
+        }
+        // A transaction that has locked slots may have been acknowledged, although its writes here are still to come.
+        match locked::must_wait(&self.server, call, Slots::All) {
+            Ok(false) => {}
+            Ok(true) => return Outcome::Wait,
+            Err(error) => return call.reject_request(error),
+        }
+        let (server, stats, client) =
+            (self.server.clone(), call.stats.clone(), call.session.client.clone());
+        let place = call.replies.borrow_mut().reserve(args.payload_len(), false);
+        let (replies, args, arrived) =
+            (Rc::downgrade(call.replies), args.to_owned(), Instant::now());
+        client.connection_state.note_work(true);
+        tokio::task::spawn_local(async move {
+            let _turn = server.search.scans.acquire().await;
+            if replies.strong_count() == 0 {
+                return;
+            }
+            let (node, began) = (server.clone(), Instant::now());
+            let scan =
+                tokio::task::spawn_blocking(move || (answer(&node, args.args(), arrived), args));
+            let Ok((result, args)) = scan.await else { return client.kill() };
+            let (ns, request) = (began.elapsed().as_nanos() as u64, args.args().inner(REQUEST));
+            let command = command::lookup(request).unwrap_or(found).id;
+            stats.executed(command, 1, ns, result.is_err().into());
+            server.note_slow(ns, command, request, &client);
+            client.connection_state.note_work(false);
+            let mut output = Output::default();
+            let mut reply = Reply::new(&mut output, client.proto());
+            match result {
+                Ok(answer) => reply.bulk_shared(&answer),
+                Err(error) => reply.error(&error),
+            }
+            if let Some(replies) = replies.upgrade() {
+                replies.borrow_mut().fill_from(place, &mut output);
+            }
+        });
+        Outcome::UnderWay
+    }
+}
+
+/// Returns the encoded answer, if this node has served the same keys from before the scan until after it.
+fn answer(server: &Server, args: Args<'_>, arrived: Instant) -> Result<Bytes, Error> {
+    let (question, request) = (search::decode::<Question>(args.at(2))?, args.inner(REQUEST));
+    let command = command::find(question.command.as_bytes()).ok_or(Error::SYNTAX)?.id;
+    let user = question.user.map(|rules| server.users.carried(rules.as_bytes())).transpose()?;
+    let may_read =
+        |key: &[u8]| user.as_ref().is_none_or(|it| it.permissions.allow_read(command, key));
+    let fences = server.member().and_then(|it| it.fences.as_ref()).ok_or(NO_LEASE)?;
+    let fence = || Some(fences.current()).filter(|it| it.holds(now_ms())).ok_or(NO_LEASE);
+    let (index, before) = (server.search.index(question.index).ok_or(OUTDATED)?, fence()?);
+    let rules = Rules::in_force().number;
+    let scope =
+        Scope { slots: before.slots(), rules, may_read: &may_read, now: server.now_us() / 1000 };
+    let deadline = arrived + Duration::from_millis(question.timeout_ms.into());
+    let allowance = Allowance { deadline, bytes: question.bytes_max };
+    let answer = search::answer(&index, &scope, question.wanted, request, allowance)?;
+    let after = fence()?;
+    if after.epoch() != before.epoch()
+        || after.slots() != before.slots()
+        || Rules::in_force().number != rules
+    {
+        return Err(OUTDATED);
+    }
+    search::encode(&answer).map(Bytes::from)
+}

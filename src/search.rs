@@ -1,0 +1,51 @@
+//! Search: finds hashes and JSON documents by their tags, numbers, words, places and vectors.
+//!
+//! The definition of an index ([`Schema`]) is metadata of the cluster. Each node derives the index from its own keys, so
+//! an index is never journaled, saved or moved. The store only reports which keys have changed, as it does to any reader
+//! of its journal. A background thread then reads these keys into records (`search/index.rs`). A query first indexes
+//! what is still left, so it sees every write from before its start.
+//!
+//! There are no posting lists and no graph, which would need garbage collection in a cache whose keys come and go. A
+//! query scans dense blocks of records (`search/table.rs`). Signatures rule out 64 records at a time, and one byte for
+//! each dimension gives a lower bound of a vector's distance (`search/vector.rs`). The best candidates are then read
+//! from the store and checked again (`search/scan.rs`), so results are exact and agree with the content they return.
+//!
+//! A coordinator sends a [`Question`] to all owners, and merges their [`Answer`]s.
+
+mod aggregate;
+mod allowance;
+mod answer;
+mod catalog;
+mod column;
+mod index;
+mod info;
+mod matching;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod model;
+mod query;
+mod record;
+mod reply;
+mod request;
+mod scan;
+mod schema;
+mod source;
+mod table;
+mod text;
+mod value;
+mod vector;
+mod words;
+
+pub(crate) use allowance::{Allowance, TIMED_OUT};
+pub(crate) use answer::{Answer, Question, Wanted, decode, encode};
+pub(crate) use catalog::{Catalog, Definition, Definitions, Known, add_definition, not_found};
+pub(crate) use info::write_info;
+pub(crate) use reply::write_results;
+pub(crate) use request::{Request, TIMEOUT_DEFAULT};
+pub(crate) use scan::{Scope, answer};
+pub(crate) use schema::Schema;
+
+/// The feature level from which a cluster can have indexes.
+pub(crate) const LEVEL: u16 = 3;
+/// The name under which RDB files of Redis have their indexes, and what the reader of such a file is told.
+pub(crate) const RDB_MODULE: &str = "ft_index0";
+pub(crate) const NOT_IN_FILES: &str = "The file has search indexes, which are not read: run FT.CREATE again, or import from the running server.";

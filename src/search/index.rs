@@ -1,0 +1,267 @@
+//! One index at one node: keeps its table in step with the store.
+//!
+//! The store reports changes while it has their shard locked, so a report only marks the key. Whoever updates the table
+//! takes the marks, and then reads each key as it is by now. A change after that read leaves a new mark.
+
+use super::allowance::TIMED_OUT;
+use super::record::{Record, outdated_at};
+use super::schema::Schema;
+use super::source::Source;
+use super::table::{Blocks, Entry, Table};
+use crate::resp::Error;
+use crate::slot::SlotSet;
+use crate::store::{Change, ChangedKey, DbSet, Feed, Recorder, Store};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::thread::Thread;
+use std::time::{Duration, Instant};
+
+/// As in Redis, only the keys of this database are indexed.
+const DB: u8 = 0;
+const ONLY_DB: DbSet = 1 << DB;
+/// While the marked keys have more bytes, their writers pause. Otherwise queries would wait ever longer.
+const BACKLOG_BYTES_MAX: usize = 2 << 20;
+const PAUSE: Duration = Duration::from_millis(2);
+/// For so long at a time is an index built, before other indexes and queries get their turn.
+const SLICE: Duration = Duration::from_millis(10);
+/// Building waits for eviction while memory exceeds the limit by this part of it.
+const EXCESS_PART: u64 = 50;
+
+#[derive(Default)]
+struct Marks {
+    keys: HashSet<Arc<[u8]>>,
+    bytes: usize,
+    /// All keys from before these marks are gone.
+    is_flushed: bool,
+    /// Other keys have taken their place.
+    is_swapped: bool,
+}
+
+/// The index as the store knows it.
+struct Marker {
+    schema: Arc<Schema>,
+    marks: Mutex<Marks>,
+    indexer: Thread,
+}
+
+impl Marker {
+    fn clear(&self, is_swapped: bool) {
+        let mut marks = self.marks.lock();
+        marks.is_flushed = true;
+        marks.is_swapped |= is_swapped;
+        self.indexer.unpark();
+    }
+}
+
+impl Recorder for Marker {
+    fn key(&self, key: ChangedKey<'_>, change: Change<'_>, _: &mut Vec<u8>) -> Duration {
+        if key.db != DB || !self.schema.covers(key.name) {
+            return Duration::ZERO;
+        }
+        let value_bytes = match change {
+            Change::Found(view) | Change::Written(view) | Change::Edited { view, .. }
+                if self.schema.key_type.is(view.value.kind()) =>
+            {
+                // One huge key must not stop the writers of all others.
+                view.charged.min(BACKLOG_BYTES_MAX / 32)
+            }
+            Change::Found(_) => return Duration::ZERO,
+            // A value of another type may have replaced an indexed one.
+            _ => 0,
+        };
+        let mut marks = self.marks.lock();
+        if marks.keys.is_empty() {
+            self.indexer.unpark();
+        }
+        if marks.keys.insert(key.name.into()) {
+            marks.bytes += value_bytes + key.name.len() + 64;
+        }
+        PAUSE * (marks.bytes / BACKLOG_BYTES_MAX).min(50) as u32
+    }
+
+    fn flush(&self, db: Option<u8>) {
+        if db.is_none_or(|db| db == DB) {
+            self.clear(false);
+        }
+    }
+
+    fn swap(&self, a: u8, b: u8) {
+        if (a == DB) != (b == DB) {
+            self.clear(true);
+        }
+    }
+}
+
+/// The state of an index after its last update.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Status {
+    pub(crate) keys: u64,
+    pub(crate) failures: u64,
+    pub(crate) bytes: u64,
+    /// The share of the store's keys that building has visited. It is 1 only for a complete index.
+    pub(crate) built: f64,
+    pub(crate) lacks_memory: bool,
+}
+
+/// What a query scans.
+pub(super) struct Snapshot {
+    pub(super) blocks: Blocks,
+    pub(super) status: Status,
+}
+
+#[derive(Default)]
+struct Writer {
+    /// Connected at the first update, since connecting waits for the shards.
+    feed: Option<Feed>,
+    table: Table,
+    /// Marks that have been taken, and are not indexed yet.
+    taken: Vec<Arc<[u8]>>,
+    /// The keys that building has visited, and those that the store had when it began.
+    visited: u64,
+    expected: u64,
+    /// What the store's budget has been charged.
+    charged: usize,
+}
+
+impl Writer {
+    fn is_building(&self) -> bool {
+        self.feed.as_ref().is_none_or(Feed::is_filling)
+    }
+}
+
+/// Dropping an index waits for the shards, so workers and the membership must not be its last owner.
+pub(crate) struct Index {
+    store: Arc<Store>,
+    marker: Arc<Marker>,
+    writer: Mutex<Writer>,
+    status: Mutex<Status>,
+}
+
+impl Index {
+    /// Creates an empty index, which wakes the thread `indexer` when it has work.
+    pub(super) fn new(store: Arc<Store>, schema: Arc<Schema>, indexer: Thread) -> Self {
+        let marker = Arc::new(Marker { schema, marks: Mutex::default(), indexer });
+        Index { store, marker, writer: Mutex::default(), status: Mutex::default() }
+    }
+
+    pub(super) fn schema(&self) -> &Schema {
+        &self.marker.schema
+    }
+
+    pub(super) fn status(&self) -> Status {
+        *self.status.lock()
+    }
+
+    /// Passes a copy of a key's value and the time at which the key expires. No shard is locked meanwhile.
+    pub(super) fn read<T>(
+        &self,
+        key: &[u8],
+        now: u64,
+        read: impl FnOnce(Source<'_>, u64) -> T,
+    ) -> Option<T> {
+        let stored = self.store.copy_if(DB, key, now, |kind| self.schema().key_type.is(kind))?;
+        let mut buffer = Vec::new();
+        let source = Source::of(stored.open(&mut buffer), now)?;
+        Some(read(source, stored.expires_at().unwrap_or(u64::MAX)))
+    }
+
+    /// Works for a short time. Returns whether there is more to do at once.
+    pub(super) fn work(&self, now: u64) -> bool {
+        let (mut writer, end) = (self.writer.lock(), Instant::now() + SLICE);
+        if writer.taken.is_empty() {
+            self.take_marks(&mut writer, now);
+        }
+        let is_done = self.update(&mut writer, now, end);
+        let has_more = !is_done || writer.is_building() && !self.lacks_memory();
+        MutexGuard::unlock_fair(writer);
+        has_more || !self.marker.marks.lock().keys.is_empty()
+    }
+
+    /// Indexes all changes so far, and returns the result. Its status tells whether the index is still being built.
+    pub(super) fn snapshot(&self, now: u64, deadline: Instant) -> Result<Snapshot, Error> {
+        let mut writer = self.writer.try_lock_until(deadline).ok_or(TIMED_OUT)?;
+        self.take_marks(&mut writer, now);
+        if !self.update(&mut writer, now, deadline) {
+            self.marker.indexer.unpark();
+            return Err(TIMED_OUT);
+        }
+        Ok(Snapshot { blocks: writer.table.blocks.clone(), status: self.status() })
+    }
+
+    fn lacks_memory(&self) -> bool {
+        self.store.budget.excess(0) > self.store.budget.limit() / EXCESS_PART
+    }
+
+    fn take_marks(&self, writer: &mut Writer, now: u64) {
+        let is_new = writer.feed.is_none();
+        let connect = || Feed::new(self.store.clone(), SlotSet::all(), self.marker.clone());
+        let feed = writer.feed.get_or_insert_with(connect);
+        feed.settle(now);
+        let marks = std::mem::take(&mut *self.marker.marks.lock());
+        if marks.is_flushed {
+            writer.table = Table::default();
+        }
+        if is_new || marks.is_swapped {
+            feed.refill(ONLY_DB);
+            writer.visited = 0;
+            writer.expected = self.store.lock_none(DB, now).databases()[usize::from(DB)].keys;
+        }
+        writer.taken.extend(marks.keys.into_iter().chain(writer.table.outdated(now)));
+    }
+
+    /// Indexes the taken marks, and builds for a slice. Returns false if marks are left at the deadline.
+    fn update(&self, writer: &mut Writer, now: u64, deadline: Instant) -> bool {
+        let slice_end = Instant::now() + SLICE;
+        while Instant::now() < deadline {
+            if let Some(key) = writer.taken.pop() {
+                self.index(&mut writer.table, key, now);
+                self.charge(writer);
+            } else if let Some(feed) = writer.feed.as_mut().filter(|it| it.is_filling())
+                && Instant::now() < slice_end
+                && !self.lacks_memory()
+            {
+                writer.visited += feed.step(now).0;
+                self.take_marks(writer, now);
+            } else {
+                writer.taken = Vec::new();
+                break;
+            }
+        }
+        self.charge(writer);
+        let share = (writer.visited as f64 / writer.expected.max(1) as f64).min(0.99);
+        *self.status.lock() = Status {
+            keys: (writer.table.len() - writer.table.failures) as u64,
+            failures: writer.table.failures as u64,
+            bytes: writer.charged as u64,
+            built: if writer.is_building() { share } else { 1.0 },
+            lacks_memory: writer.is_building() && self.lacks_memory(),
+        };
+        writer.taken.is_empty()
+    }
+
+    fn index(&self, table: &mut Table, key: Arc<[u8]>, now: u64) {
+        let schema = self.schema();
+        let entry = self.read(&key, now, |source, expires_at| Entry {
+            key: key.clone(),
+            expires_at,
+            outdated_at: outdated_at(schema, source).unwrap_or(u64::MAX),
+            record: Record::read(schema, source, true),
+        });
+        match entry {
+            Some(entry) => table.insert(schema, entry),
+            None => table.remove(&key),
+        }
+    }
+
+    fn charge(&self, writer: &mut Writer) {
+        let before = std::mem::replace(&mut writer.charged, writer.table.bytes());
+        self.store.budget.recharge(before, writer.charged);
+    }
+}
+
+impl Drop for Index {
+    fn drop(&mut self) {
+        self.store.budget.recharge(self.writer.get_mut().charged, 0);
+    }
+}
