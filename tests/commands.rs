@@ -56,6 +56,7 @@ mod routed_messages;
 mod sandbox;
 mod saving;
 mod scripts;
+mod search;
 mod sentinel;
 mod server;
 mod sets;

@@ -15,6 +15,7 @@ mod prometheus;
 mod recipe;
 mod reports;
 mod requests;
+mod search;
 mod sentinel;
 mod sizes;
 mod soak;

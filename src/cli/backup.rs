@@ -56,7 +56,7 @@ pub(super) fn restore_command() -> Command {
                 .conflicts_with_all(["merge", "keys-only", "force"]),
             flag("until", None, UNTIL_HELP).value_name("TIME").value_parser(time::past),
             switch("salvage", "Load damaged files up to the damage, and say what is missing"),
-            switch("keys-only", "Leave the users and settings of the target as they are"),
+            switch("keys-only", "Leave the users, settings and indexes of the target as they are"),
             switch("merge", "Keep the keys of the target, except those of the same name"),
             switch("unloaded", "Take the files that the nodes have set aside"),
             switch("force", "Go on although this locks the own user out, or slots have no copy of that time"),

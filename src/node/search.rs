@@ -1,20 +1,20 @@
 //! `LARDER SEARCH`: a node's share of a search. It runs on a thread of its own, so the worker serves others meanwhile.
 
+use super::Node;
 use super::member::NO_LEASE;
-use super::{Node, locked};
 use crate::cluster::now_ms;
 use crate::command::{self, Found};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::search::{self, Allowance, Question, Scope};
 use crate::server::{Call, Outcome, Server};
 use crate::slot::Rules;
-use crate::state::transactions::ledger::Slots;
 use bytes::Bytes;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// The position of the client's request among the arguments.
 const REQUEST: usize = 3;
+const POLL: Duration = Duration::from_micros(500);
 const OUTDATED: Error = Error::new("TRYAGAIN slots or indexes have just changed");
 
 impl Node {
@@ -22,12 +22,6 @@ impl Node {
     pub(super) fn search(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         if self.store.request_each(0, call.now).is_err() {
             return call.reject_request(call.server.scripts.running.busy());
-        }
-        // A transaction that has locked slots may have been acknowledged, although its writes here are still to come.
-        match locked::must_wait(&self.server, call, Slots::All) {
-            Ok(false) => {}
-            Ok(true) => return Outcome::Wait,
-            Err(error) => return call.reject_request(error),
         }
         let (server, stats, client) =
             (self.server.clone(), call.stats.clone(), call.session.client.clone());
@@ -78,6 +72,12 @@ fn answer(server: &Server, args: Args<'_>, arrived: Instant) -> Result<Bytes, Er
         Scope { slots: before.slots(), rules, may_read: &may_read, now: server.now_us() / 1000 };
     let deadline = arrived + Duration::from_millis(question.timeout_ms.into());
     let allowance = Allowance { deadline, bytes: question.bytes_max };
+    // Waiting for all locks, as a flush does, would make later transactions wait too.
+    let prepared = server.ledger.prepared();
+    while !prepared.is_empty() && !prepared.is_disjoint(&server.ledger.prepared()) {
+        allowance.check_time()?;
+        std::thread::sleep(POLL);
+    }
     let answer = search::answer(&index, &scope, question.wanted, request, allowance)?;
     let after = fence()?;
     if after.epoch() != before.epoch()

@@ -6,8 +6,8 @@ use std::time::Instant;
 pub(crate) const TIMED_OUT: Error =
     Error::new("ERR Timeout limit was reached: narrow the query, or give it a longer TIMEOUT");
 const TOO_LARGE: Error = Error::new(
-    "ERR the results up to the end of this page are larger than gather-max: ask for fewer results or fields, or raise \
-     that parameter",
+    "ERR the results up to the end of this page are larger than gather-max or maxmemory-clients: ask for fewer \
+     results or fields, or raise that parameter",
 );
 
 #[derive(Clone, Copy)]

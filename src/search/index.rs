@@ -66,7 +66,6 @@ impl Recorder for Marker {
                 // One huge key must not stop the writers of all others.
                 view.charged.min(BACKLOG_BYTES_MAX / 32)
             }
-            Change::Found(_) => return Duration::ZERO,
             // A value of another type may have replaced an indexed one.
             _ => 0,
         };
@@ -78,6 +77,11 @@ impl Recorder for Marker {
             marks.bytes += value_bytes + key.name.len() + 64;
         }
         PAUSE * (marks.bytes / BACKLOG_BYTES_MAX).min(50) as u32
+    }
+
+    /// A marked key is ahead of the walk if the walk has begun again, or if the key has got another slot.
+    fn reads_ahead(&self) -> bool {
+        true
     }
 
     fn flush(&self, db: Option<u8>) {
@@ -263,5 +267,32 @@ impl Index {
 impl Drop for Index {
     fn drop(&mut self) {
         self.store.budget.recharge(self.writer.get_mut().charged, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::extensions::json::Document;
+    use crate::store::{AnyObject, Policy};
+
+    #[test]
+    fn a_key_ahead_of_the_walk_leaves_the_index() {
+        let store = Arc::new(Store::new(0, Policy::NoEviction));
+        let schema =
+            Schema::parse(&["ON", "JSON", "SCHEMA", "$.g", "TAG"].map(str::to_owned)).unwrap();
+        let index = Index::new(store.clone(), Arc::new(schema), std::thread::current());
+        while index.work(1) {}
+        store.lock_all(DB, 1).swap(0, 1);
+        let document = AnyObject::Extension(Box::new(Document::new(b"{}")));
+        store.lock_all(DB, 1).put_any(b"key", document, 0).unwrap();
+        // Without memory, the walk waits.
+        store.budget.configure(1, Policy::NoEviction);
+        while index.work(1) {}
+        assert_eq!((index.status().keys, index.status().built), (1, 0.0));
+        store.budget.configure(0, Policy::NoEviction);
+        store.lock_all(DB, 1).remove(b"key");
+        while index.work(1) {}
+        assert_eq!((index.status().keys, index.status().bytes, index.status().built), (0, 0, 1.0));
     }
 }

@@ -10,6 +10,8 @@ use std::ops::RangeBounds;
 /// The usual parameters of BM25: how soon repeated words stop counting, and how much the length of a text counts.
 const K1: f64 = 1.2;
 const B: f64 = 0.75;
+/// A word counts so many times at most. Counting all overlapping matches of a long phrase could take hours.
+const FREQUENCY_MAX: usize = 1000;
 
 /// What BM25 needs to know about all keys. Nodes add theirs up, so that a score does not depend on where a key lives.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -110,8 +112,9 @@ impl Query {
                 let terms = self.words[word].iter();
                 let matches = terms.clone().any(|term| term.count(record, 1) > 0);
                 if let Some(corpus) = corpus.filter(|_| matches) {
-                    let frequency =
-                        terms.map(|term| term.weight * term.count(record, usize::MAX) as f64).sum();
+                    let frequency = terms
+                        .map(|term| term.weight * term.count(record, FREQUENCY_MAX) as f64)
+                        .sum();
                     return Some(corpus.score(word, frequency, record));
                 }
                 matches

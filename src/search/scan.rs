@@ -167,6 +167,10 @@ impl<'a> Scan<'a> {
                 .map(|row| &*block.entries[row])
             {
                 let Some(record) = self.view.record(entry) else { continue };
+                if !query.words.is_empty() {
+                    // Each text may have many megabytes.
+                    self.allowance.check_time()?;
+                }
                 if query.has_vector_range() {
                     matches += u64::from(self.consider(&entry.key)?);
                 } else if let Some(score) = self.score(record) {

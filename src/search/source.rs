@@ -6,6 +6,8 @@ use crate::extensions::json::{self, Json, JsonType, Path, Work};
 use crate::resp::Error;
 use crate::store::{ValueRef, ValueType};
 
+const REPEATED_BYTES_MAX: usize = 1 << 20;
+
 /// The type of the keys of an index.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum KeyType {
@@ -48,7 +50,18 @@ impl Identifier {
     pub(super) fn select<'a>(&self, root: Json<'a>) -> Result<Vec<Json<'a>>, String> {
         let Some(path) = &self.path else { return Ok(Vec::new()) };
         let matches = path.select(root, &mut Work::for_bytes(root.text_len()));
-        Ok(matches.map_err(|error| error.to_string())?.iter().map(|it| it.value).collect())
+        let values =
+            Vec::from_iter(matches.map_err(|error| error.to_string())?.iter().map(|it| it.value));
+        // Callers copy the values, and a short path can repeat a large one thousands of times.
+        if values.iter().map(|it| it.text_len()).sum::<usize>()
+            > root.text_len() + REPEATED_BYTES_MAX
+        {
+            return Err(format!(
+                "the matches of `{}` are much larger than their document",
+                shown(&self.text)
+            ));
+        }
+        Ok(values)
     }
 }
 

@@ -52,6 +52,11 @@ pub(crate) trait Recorder: Send + Sync {
     /// Keeps all records so far ahead of later ones. Otherwise, only those of one shard keep their order.
     fn barrier(&self) {}
 
+    /// Returns whether it may know keys that the walk has not reached, and so must hear of their removal too.
+    fn reads_ahead(&self) -> bool {
+        false
+    }
+
     /// Records that a database, or each one, is flushed.
     fn flush(&self, db: Option<u8>);
 
@@ -128,7 +133,10 @@ impl Taps {
     ) {
         let Some(db) = db else { return };
         self.encoded.clear();
-        for tap in self.taps.iter().filter(|tap| tap.covers(hasher, hash, db, key)) {
+        let is_told = |tap: &&Tap| {
+            tap.covers(hasher, hash, db, key) || extent.is_none() && tap.recorder.reads_ahead()
+        };
+        for tap in self.taps.iter().filter(is_told) {
             match extent {
                 Some(extent) => return self.open.push(Open { hash, db, key: key.into(), extent }),
                 None => {

@@ -58,8 +58,22 @@ fn replies_of_a_cluster() {
 /// `tests/conformance/modules.py` has recorded these from Redis 8.8 with its modules. Any error is `-` there.
 #[test]
 fn replies_for_documents_and_filters() {
-    let files =
-        [include_str!("recorded/modules/resp2.txt"), include_str!("recorded/modules/resp3.txt")];
+    replay_modules([
+        include_str!("recorded/modules/resp2.txt"),
+        include_str!("recorded/modules/resp3.txt"),
+    ]);
+}
+
+/// `tests/conformance/search.py` has recorded these in the same way, from RediSearch 2.10.20.
+#[test]
+fn replies_of_search() {
+    replay_modules([
+        include_str!("recorded/search/resp2.txt"),
+        include_str!("recorded/search/resp3.txt"),
+    ]);
+}
+
+fn replay_modules(files: [&str; 2]) {
     for server in [Server::lone(&[]), Server::up(&[])] {
         for (file, protocol) in files.iter().zip(2..) {
             let mut conn = server.conn();

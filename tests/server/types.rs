@@ -74,13 +74,13 @@ pub(super) fn script(lines: &[String]) -> String {
 }
 
 #[track_caller]
-fn run(conn: &mut Conn, line: &str) -> Value {
+pub(super) fn run(conn: &mut Conn, line: &str) -> Value {
     let reply = conn.cmd(line);
     assert!(!matches!(reply, Value::Error(_)), "{line:.100}: {reply:?}");
     reply
 }
 
-fn info(conn: &mut Conn, name: &str) -> u64 {
+pub(super) fn info(conn: &mut Conn, name: &str) -> u64 {
     let text = conn.cmd("INFO").text();
     text.lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
@@ -155,7 +155,10 @@ fn is_a_value_like_any_other(server: &Server, of: &Type, bytes: usize) {
 fn all_are_values_like_any_other(server: &Server) {
     let modules = server.conn().cmd("MODULE LIST");
     let registered = modules.items().iter().map(|it| it.field("name").unwrap().text());
-    assert!(registered.eq(TYPES.map(|it| it.module)), "each registered type needs a line in TYPES");
+    assert!(
+        registered.filter(|it| it != "search").eq(TYPES.map(|it| it.module)),
+        "each registered type needs a line in TYPES"
+    );
     for of in &TYPES {
         SIZES.into_iter().for_each(|bytes| is_a_value_like_any_other(server, of, bytes));
     }

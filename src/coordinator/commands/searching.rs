@@ -22,7 +22,7 @@ use crate::server::{Call, Outcome, Server, sleep};
 use crate::state::User;
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -110,7 +110,10 @@ impl Task {
     }
 
     fn allowance(&self, timeout: Duration) -> Allowance {
-        let bytes = self.server().config.number_of(Setting::GatherMax) as usize;
+        let config = &self.server().config;
+        // A lane gives up on a larger reply, which would look like a failure of the node.
+        let of_lane = Some(config.clients_limit()).filter(|&it| it > 0).unwrap_or(u64::MAX);
+        let bytes = config.number_of(Setting::GatherMax).min(of_lane) as usize;
         Allowance { deadline: Instant::now() + timeout, bytes }
     }
 
@@ -149,11 +152,14 @@ impl Task {
 
     /// Keeps a user from creating or dropping an index of the keys of others.
     fn check_prefixes(&self, schema: &Schema) -> Result<(), Error> {
-        let patterns = schema.prefixes.iter().map(|prefix| [prefix, &b"*"[..]].concat());
-        match patterns.into_iter().find(|it| !self.user.permissions.allow_read(self.found.id, it)) {
-            Some(pattern) => Err(Error::from(format!(
-                "NOPERM this user may not read all keys of the index: it needs ~{}",
-                pattern[..pattern.len().min(128)].escape_ascii()
+        // Only a pattern with `*` matches a key with such a random end.
+        let end = fastrand::u128(..).to_le_bytes();
+        let may_read = |key: &[u8]| self.user.permissions.allow_read(self.found.id, key);
+        match schema.prefixes.iter().find(|it| !may_read(it) || !may_read(&[it, &end[..]].concat()))
+        {
+            Some(prefix) => Err(Error::from(format!(
+                "NOPERM this user may not read all keys of the index: it needs ~{}*",
+                prefix[..prefix.len().min(128)].escape_ascii()
             ))),
             None => Ok(()),
         }
@@ -258,16 +264,15 @@ impl Task {
 
     /// Repeats an attempt while slots move or a standby takes over, for as long as other requests wait then.
     async fn persist<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
-        let mut first_failure = None;
+        // Only the pauses count, since an attempt may be a long scan.
+        let mut paused = Duration::ZERO;
         loop {
             match attempt().await {
                 Err(error)
                     if matches!(error.kind(), ErrorCode::TryAgain | ErrorCode::ClusterDown) =>
                 {
-                    let since = *first_failure.get_or_insert_with(Timestamp::now);
-                    if self.router.is_overdue(since, Timestamp::now())
-                        || self.server().lacks_quorum()
-                    {
+                    paused += PAUSE;
+                    if paused > self.router.wait_max() || self.server().lacks_quorum() {
                         return Err(error);
                     }
                 }
@@ -329,7 +334,8 @@ impl Task {
         let of_node =
             async |lane: &Lane| checked(lane::answer(lane.ask(Proto::Resp2, 0, &request, 1)).await);
         let replies = tokio::select! {
-            replies = try_join_all(lanes.iter().map(of_node)) => replies?,
+            // Even after an error: the scans of further attempts would otherwise pile up at the other nodes.
+            replies = join_all(lanes.iter().map(of_node)) => replies.into_iter().collect::<Result<Vec<_>, _>>()?,
             () = sleep(time_left) => return Err(search::TIMED_OUT),
         };
         drop(lanes);

@@ -304,6 +304,18 @@ impl Ledger {
         self.change(|state| state.locks.end_turn(client));
     }
 
+    /// Returns the transactions that may have been acknowledged, although their writes here are still to come.
+    pub(crate) fn prepared(&self) -> HashSet<u64> {
+        let is_prepared = |branch: &Branch| branch.commit.is_some() && !branch.is_applied;
+        self.state
+            .lock()
+            .branches
+            .iter()
+            .filter(|(_, it)| is_prepared(it))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
     /// Makes transactions wait for further locks, until [`Ledger::unbar`].
     pub(crate) fn bar(&self) {
         self.state.lock().locks.bars += 1;
