@@ -46,6 +46,6 @@ pub(crate) use schema::Schema;
 
 /// The feature level from which a cluster can have indexes.
 pub(crate) const LEVEL: u16 = 3;
-/// The name under which RDB files of Redis have their indexes, and what the reader of such a file is told.
-pub(crate) const RDB_MODULE: &str = "ft_index0";
-pub(crate) const NOT_IN_FILES: &str = "The file has search indexes, which are not read: run FT.CREATE again, or import from the running server.";
+/// The names under which RDB files of Redis have indexes, and the dictionaries for spelling.
+pub(crate) const RDB_MODULES: [&str; 2] = ["ft_index0", "scdtype00"];
+pub(crate) const NOT_IN_FILES: &str = "Search indexes are not read from a file: run FT.CREATE again, or import from the running server.";

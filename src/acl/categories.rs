@@ -40,10 +40,18 @@ pub(crate) fn categories(entry: &Entry) -> Vec<&'static str> {
     let row = entry.spec;
     if let Some(category) = entry.extension().map(|it| it.category).or(entry.module()) {
         // As in Redis, these are not `slow`: a user with `-@slow` may use them.
-        let access = if row.has(flag::WRITE) { "write" } else { "read" };
-        let fast = row.has(flag::FAST).then_some("fast");
-        let dangerous = row.has(flag::DANGEROUS).then_some("dangerous");
-        return [Some(access), fast, dangerous, Some(category)].into_iter().flatten().collect();
+        let named = [
+            (
+                row.has(flag::READONLY) || entry.extension().is_some() && !row.has(flag::WRITE),
+                "read",
+            ),
+            (row.has(flag::WRITE), "write"),
+            (row.has(flag::ACL_ADMIN), "admin"),
+            (row.has(flag::FAST), "fast"),
+            (row.has(flag::DANGEROUS), "dangerous"),
+            (true, category),
+        ];
+        return named.into_iter().filter(|(holds, _)| *holds).map(|(_, name)| name).collect();
     }
     // A container does nothing itself.
     let is_of = |group| row.group == group && entry.subcommands == 0;

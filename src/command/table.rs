@@ -570,11 +570,11 @@ pub static COMMANDS: &[Command] = &[
     on(&[EXTEND], growing(of_extension(("bf.reserve", -4, UPDATE, "8.0.0", "key error-rate capacity [EXPANSION expansion] [NONSCALING]", "Creates a Bloom filter for a number of items."), bloom::reserve), bloom::reserve_growth)),
     on(&[GET], of_extension(("bf.scandump", 3, READONLY | VALUE, "8.0.0", "key iterator", "Returns the next part of a Bloom filter, beginning with the iterator 0."), bloom::scandump)),
 
-    of_search(("ft._list", 1, READONLY, "8.0.0", "", "Lists the search indexes.")),
+    of_search(("ft._list", 1, ACL_ADMIN, "8.0.0", "", "Lists the search indexes.")),
     of_search(("ft.aggregate", -3, READONLY, "8.0.0", "index query [argument [argument ...]]", "Groups, filters and sorts the matches of a query.")),
-    of_search(("ft.create", -2, WRITE, "8.0.0", "index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] SCHEMA field type [field type ...]", "Creates a search index of hashes or JSON documents.")),
+    of_search(("ft.create", -2, MAY_REPLICATE, "8.0.0", "index [ON <HASH | JSON>] [PREFIX count prefix [prefix ...]] SCHEMA field type [field type ...]", "Creates a search index of hashes or JSON documents.")),
     of_search(("ft.dropindex", -2, WRITE | DANGEROUS, "8.0.0", "index [DD]", "Removes a search index, and with DD also its keys.")),
-    of_search(("ft.info", 2, READONLY, "8.0.0", "index", "Returns the definition and the size of a search index.")),
+    of_search(("ft.info", 2, 0, "8.0.0", "index", "Returns the definition and the size of a search index.")),
     of_search(("ft.search", -3, READONLY, "8.0.0", "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN count field [field ...]] [SORTBY field [ASC | DESC]] [LIMIT offset num] [PARAMS count name value [name value ...]] [TIMEOUT milliseconds] [DIALECT dialect]", "Finds keys by their tags, numbers, words, places and vectors.")),
 
     on(&[GET, PUT], apart(keys::check_copy, ZERO, growing(keyed(("copy", -3, WRITE | NAMES_DB | DENYOOM, "6.2.0", "source destination [DB destination-db] [REPLACE]", "Copies a value to another key."), Group::Generic, Keys::TWO, keys::copy), keys::copy_growth))),

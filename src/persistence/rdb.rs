@@ -177,7 +177,7 @@ fn load(server: &Server, read: impl FnOnce(Take<'_>) -> Result<()>, maxmemory: u
             Record::Library(code) => library(server, &code)
                 .and_then(|library| server.scripts.libraries.add(vec![library], true, false))
                 .map_err(|error| anyhow!("a library of functions: {}", error.text()))?,
-            Record::Module(name) if name == search::RDB_MODULE => {
+            Record::Module(name) if search::RDB_MODULES.contains(&name.as_str()) => {
                 tracing::warn!("{}", search::NOT_IN_FILES)
             }
             Record::Module(name) => bail!("it has data of the module {name}"),

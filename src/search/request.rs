@@ -18,6 +18,7 @@ const RESULTS_MAX: usize = 1_000_000;
 /// The limits of a request, which keep the time short for which a worker parses it.
 const ARGUMENTS_MAX: usize = 4096;
 const BYTES_MAX: usize = 2 << 20;
+const SCORER: &str = "BM25STD";
 
 pub(super) struct Order {
     pub(super) by: Origin,
@@ -56,6 +57,7 @@ struct Options<'a> {
     has_all_fields: bool,
     has_content: bool,
     has_scores: bool,
+    scorer: &'a str,
     /// SLOP or INORDER is given.
     needs_positions: bool,
     sort_by: Option<&'a str>,
@@ -95,7 +97,7 @@ impl Request {
             }
             None => Order { by: Origin::Score, is_descending: true },
         };
-        Ok(Request {
+        let request = Request {
             columns: if options.has_content {
                 options.columns(schema, &query)?
             } else {
@@ -110,7 +112,17 @@ impl Request {
             has_scores: options.has_scores,
             pipeline: options.pipeline,
             timeout: options.timeout,
-        })
+        };
+        // redis-py names TFIDF in every FT.AGGREGATE, also where no score is used.
+        if (request.has_scores || request.needs_corpus())
+            && !options.scorer.eq_ignore_ascii_case(SCORER)
+        {
+            return Err(unsupported(format_args!(
+                "SCORER `{}`, only {SCORER}",
+                shown(options.scorer)
+            )));
+        }
+        Ok(request)
     }
 
     /// Returns whether the reply depends on the scores of words.
@@ -135,6 +147,7 @@ impl<'a> Options<'a> {
             has_all_fields: !aggregates,
             has_content: true,
             has_scores: false,
+            scorer: SCORER,
             needs_positions: false,
             sort_by: None,
             is_descending: false,
@@ -163,7 +176,7 @@ impl<'a> Options<'a> {
                 self.settings.dialect = words.choice(option, &[("1", 1), ("2", 2), ("3", 3)])?
             }
             "LANGUAGE" => words.choice(option, &[("english", ())])?,
-            "SCORER" => words.choice(option, &[("BM25STD", ())])?,
+            "SCORER" => self.scorer = words.text(option)?,
             "VERBATIM" => self.settings.is_verbatim = true,
             "TIMEOUT" => {
                 let given = Duration::from_millis(words.count(option)? as u64);

@@ -1,5 +1,6 @@
 //! Dispatches requests to the service, after the checks that apply to every command, and queues those of a transaction.
 
+mod flush;
 mod purge;
 
 use super::colocation::Waits;
@@ -219,7 +220,12 @@ pub(super) fn dispatch<'a, S: Service>(
     route_key: u64,
 ) -> Outcome {
     let is_plain = found.row.flags
-        & (flag::EDITS | flag::BARRIER | flag::PROTECTED | flag::REPLICAS | flag::EXTENSION)
+        & (flag::EDITS
+            | flag::BARRIER
+            | flag::PROTECTED
+            | flag::REPLICAS
+            | flag::EXTENSION
+            | flag::FLUSH)
         == 0;
     let is_allowed = call.session.user.has_shortcut(found.id) && call.session.is_unbound();
     if !(is_plain && is_allowed && call.session.reply_mode == ReplyMode::On) {
@@ -429,6 +435,11 @@ fn check_and_execute<'a, S: Service>(
             Ok(None) => {}
             Err(error) => return call.refuse(error),
         }
+    }
+    if found.row.has(flag::FLUSH)
+        && let Some(outcome) = flush::drop_indexes(call, args)
+    {
+        return outcome;
     }
     if found.row.has(flag::SAVES) && command::can_save(call.server) {
         saving::wait(call.server, (&call.session.client, call.replies), call.stats, found);

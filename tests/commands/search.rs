@@ -45,7 +45,7 @@ fn documents() {
         ("FT.SEARCH i * SORTBY n desc NOCONTENT", "[3 a b d]"),
         ("FT.SEARCH i * SORTBY n NOCONTENT", "[3 b a d]"),
         (
-            "FT.AGGREGATE i tea LOAD 1 @__key APPLY 1+@n/2 AS m FILTER @m<2",
+            "FT.AGGREGATE i tea SCORER TFIDF LOAD 1 @__key APPLY 1+@n/2 AS m FILTER @m<2",
             "[1 [__key b n 1 m 1.5]]",
         ),
         ("FT.DROPINDEX i", "OK"),

@@ -171,7 +171,7 @@ fn role_time_wait(cx: &mut Cx) {
 fn module_acl_cluster(cx: &mut Cx) {
     let modules = cx.get("MODULE LIST");
     let names = modules.items().iter().map(|it| it.field("name").unwrap().text());
-    cx.check(names.eq(["ReJSON", "bf"]), "MODULE LIST", &modules);
+    cx.check(names.eq(["ReJSON", "bf", "search"]), "MODULE LIST", &modules);
     cx.arity("module", &["MODULE"]);
     cx.arity("module|list", &["MODULE LIST x"]);
     cx.error("MODULE NOSUCH", "ERR unknown subcommand 'NOSUCH'. Try MODULE HELP.");

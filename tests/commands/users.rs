@@ -34,7 +34,7 @@ fn definitions(cx: &mut Cx) {
     cx.int("ACL DELUSER u u nobody", 1);
     cx.nil("ACL GETUSER u");
     cx.unordered("ACL CAT Transaction", &["multi", "exec", "discard", "watch", "unwatch"]);
-    assert_eq!(cx.get("ACL CAT").items().len(), if super::oracle() { 21 } else { 23 });
+    assert_eq!(cx.get("ACL CAT").items().len(), if super::oracle() { 21 } else { 24 });
     assert_eq!(cx.get("ACL GENPASS 5").text().len(), 2);
     assert_ne!(cx.get("ACL GENPASS"), cx.get("ACL GENPASS"));
     for line in ["ACL LOAD", "ACL SAVE"] {

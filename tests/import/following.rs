@@ -300,6 +300,26 @@ fn writes_of_documents_and_filters_are_followed() {
 }
 
 #[test]
+fn indexes_are_created_and_dropped_as_at_the_source() {
+    let (source, target) = (redis(&[]), Server::up(&[]));
+    let (from, mut importer) = (&mut source.conn(), Importer::start(&source, &target, &[]));
+    for name in ["a", "b"] {
+        run(from, &format!("HSET {name}1 n 1"));
+        run(
+            from,
+            &format!("DEBUG REPLICATE FT._CREATEIFNX {name} PREFIX 1 {name} SCHEMA n NUMERIC"),
+        );
+    }
+    run(from, "DEBUG REPLICATE FT._DROPINDEXIFX b DD");
+    run(from, "HSET a2 n 1");
+    importer.catch_up(from);
+    importer.finish();
+    let to = &mut target.conn();
+    assert!(to.cmd("FT._LIST").items().iter().map(Value::text).eq(["a"]));
+    assert_eq!((to.cmd("FT.SEARCH a @n==1").items()[0].int(), to.cmd("DBSIZE").int()), (2, 2));
+}
+
+#[test]
 fn a_dead_or_frozen_importer_leaves_the_target_open() {
     let (source, targets) = (redis(&[]), [Server::up(&[]), Server::node(&[])]);
     let [mut dead, frozen] = targets

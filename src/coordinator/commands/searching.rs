@@ -63,7 +63,7 @@ impl Coordinator {
 }
 
 /// Changes the indexes of the cluster, and waits until all members know.
-pub(super) async fn edit(server: &Server, edit: Edit) -> Result<(), Error> {
+async fn edit(server: &Server, edit: Edit) -> Result<(), Error> {
     if let Some(why) = deferred::reason() {
         return Err(Error::from(format!("MISCONF This server {why}. No index was changed")));
     }

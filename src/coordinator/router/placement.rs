@@ -51,10 +51,6 @@ impl Router {
         match row.route {
             _ if row.has(flag::ADMIN) => Place::Other,
             Route::Channel => sole.unwrap_or_else(|| self.place_of_slot(slot_of(args.at(1)))),
-            // Only the coordinator can drop the indexes.
-            Route::AllNodes(_) if row.has(flag::FLUSH) && !self.server.search.ids().is_empty() => {
-                Place::Other
-            }
             Route::AllNodes(_) | Route::Cursor if concerns_all(found) => {
                 sole.unwrap_or(Place::Other)
             }

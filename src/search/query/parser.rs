@@ -22,6 +22,7 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 const TERMS_MAX: usize = 16_384;
 /// A short query could otherwise use a huge parameter many times.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
+const NO_EMPTY: &str = "Use `INDEXEMPTY` in field creation to find empty strings";
 const VECTORS_MAX: usize = 16;
 /// As in Redis, a shorter prefix or suffix matches nothing.
 const AFFIX_BYTES_MIN: usize = 2;
@@ -155,7 +156,7 @@ impl<'a> Parser<'a> {
         } else if self.at.take_both("ismissing", "(") {
             self.at.expect("@")?;
             let field = self.field()?;
-            self.require(field, Flag::IndexMissing, "'ismissing' requires INDEXMISSING")?;
+            self.require(field, Flag::IndexMissing, "'ismissing' requires 'INDEXMISSING'")?;
             self.at.expect(")").map(|()| Some(Filter::Missing { field }))
         } else if let Some(phrase) = self.at.quoted() {
             self.phrase(phrase, fields)
@@ -182,14 +183,7 @@ impl<'a> Parser<'a> {
             (self.at.offset().saturating_sub(1), self.at.word("the name of a field")?);
         let unknown =
             || invalid(format_args!("Unknown field at offset {offset} near {}", shown(&name)));
-        let field = self.schema.position(&name).ok_or_else(unknown)?;
-        if self.schema.fields[field].has(Flag::NoIndex) {
-            return Err(invalid(format_args!(
-                "the field `{}` is defined with NOINDEX",
-                shown(name)
-            )));
-        }
-        Ok(field)
+        self.schema.position(&name).ok_or_else(unknown)
     }
 
     fn require(&self, field: usize, flag: Flag, why: &str) -> Result<(), Error> {
@@ -197,18 +191,28 @@ impl<'a> Parser<'a> {
         if field.has(flag) {
             Ok(())
         } else {
-            Err(invalid(format_args!("{why} for the field `{}`", shown(&field.name))))
+            Err(invalid(format_args!("{why}: the field `{}` lacks it", shown(&field.name))))
         }
     }
 
     fn of_field(&mut self, fields: &[usize]) -> Clause {
         let field = self.field()?;
-        let kind = self.schema.fields[field].kind;
-        if let FieldKind::Text { .. } = kind {
+        if let FieldKind::Text { .. } = self.schema.fields[field].kind {
             return self.of_text_fields(field, fields);
         }
+        let filter = self.condition(field)?;
+        // The record has such a field only for sorting.
+        Ok(Some(if self.schema.fields[field].has(Flag::NoIndex) {
+            Filter::Nothing
+        } else {
+            filter
+        }))
+    }
+
+    fn condition(&mut self, field: usize) -> Result<Filter, Error> {
+        let kind = self.schema.fields[field].kind;
         if kind == FieldKind::Numeric && self.at.peek() != Some(b':') {
-            return self.comparison(field).map(Some);
+            return self.comparison(field);
         }
         let [open, close] = if let FieldKind::Tag { .. } = kind { ["{", "}"] } else { ["[", "]"] };
         if !self.at.take_both(":", open) {
@@ -222,7 +226,7 @@ impl<'a> Parser<'a> {
             FieldKind::Vector { .. } => self.vector_range(field),
             _ => self.range(field),
         }?;
-        self.at.expect(close).map(|()| Some(filter))
+        self.at.expect(close).map(|()| filter)
     }
 
     fn of_text_fields(&mut self, first: usize, outer: &[usize]) -> Clause {
@@ -324,7 +328,7 @@ impl<'a> Parser<'a> {
         let mut words: Vec<_> = text::words(phrase, &self.schema.stop_words).collect();
         if phrase.is_empty() {
             if let [field] = fields {
-                self.require(*field, Flag::IndexEmpty, "an empty string requires INDEXEMPTY")?;
+                self.require(*field, Flag::IndexEmpty, NO_EMPTY)?;
             }
             words.push(String::new());
         }
@@ -366,7 +370,7 @@ impl<'a> Parser<'a> {
             return Ok(Filter::Nothing);
         }
         if tag.is_empty() {
-            self.require(field, Flag::IndexEmpty, "an empty string requires INDEXEMPTY")?;
+            self.require(field, Flag::IndexEmpty, NO_EMPTY)?;
         }
         let tag = normalize(&tag, self.schema.fields[field].has(Flag::CaseSensitive));
         Ok(Filter::Tag(Box::new(self.term(field, 0.0, Pattern::new(&[tag], wildcards))?)))

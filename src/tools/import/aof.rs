@@ -299,7 +299,7 @@ impl State {
 
     fn send(self, sink: &mut dyn Sink) -> Result<()> {
         if self.has_indexes {
-            sink.add(Record::Module(crate::search::RDB_MODULE.to_owned()))?;
+            sink.add(Record::Module(crate::search::RDB_MODULES[0].to_owned()))?;
         }
         for (&db, keys) in &self.missing {
             keys.iter().try_for_each(|(key, why)| sink.skip(db, key, why))?;

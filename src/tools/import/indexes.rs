@@ -47,7 +47,7 @@ pub(super) fn create(
 /// Applies a command for which [`is_drop`] holds.
 pub(super) fn remove(target: &mut Target, args: Args<'_>) -> Result<()> {
     let name = args.at(1).escape_ascii();
-    // The source does not pass these deletions on, and only the importer may write to the target.
+    // Not every source passes these deletions on, and only the importer may write to the target.
     while args.is(2, "DD") {
         let page =
             ask(target, &[b"FT.SEARCH", args.at(1), b"*", b"NOCONTENT", b"LIMIT", b"0", b"10000"])?;

@@ -177,7 +177,7 @@ fn skip(record: &Record, databases: u64, skipped: &mut Skipped) -> Result<bool> 
         Record::Key(key) if key.db >= databases => {
             skipped.add_key(key.db, &key.name, &format!("a database above {}", databases - 1))?;
         }
-        Record::Module(name) if name != search::RDB_MODULE => {
+        Record::Module(name) if !search::RDB_MODULES.contains(&name.as_str()) => {
             skipped.add(&format!("module {name}"), "data outside of keys")?
         }
         _ => return Ok(false),

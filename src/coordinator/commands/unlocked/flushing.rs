@@ -3,14 +3,11 @@
 //! A node refuses a flush that was routed by an older table than its own, since the coordinator may have left out a new
 //! node. The flush is then sent to all nodes again. The client's later requests wait, or it could delete what they write.
 
-use crate::cluster::metadata::Edit;
 use crate::command::Found;
 use crate::coordinator::Coordinator;
-use crate::coordinator::commands::searching;
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
-use crate::resp::raw::encode_error;
 use crate::resp::{Args, ErrorCode};
 use crate::server::{Call, Outcome, sleep};
 use crate::stats::Timestamp;
@@ -31,9 +28,6 @@ impl Coordinator {
         let (router, request) = (self.router.clone(), args.to_owned());
         let (db, class) = (call.session.db(), call.session.link_class);
         let caller = Caller::reserve(call, found.id, request.memory(), true);
-        // As in Redis, the indexes of search go with the keys of database 0.
-        let drops_indexes = db == 0 || found.full_name == "flushall";
-        let indexes = if drops_indexes { call.server.search.ids() } else { Vec::new() };
         let first = router.ask(&caller, class, parts, join);
         tokio::task::spawn_local(async move {
             let mut reply = first.await;
@@ -53,13 +47,6 @@ impl Coordinator {
                 if next.may_have_run {
                     reply = next.reply;
                 }
-            }
-            if reply.starts_with(b"+")
-                && !indexes.is_empty()
-                && let Err(error) =
-                    searching::edit(router.server(), Edit::DropIndexes(indexes)).await
-            {
-                reply = encode_error(&error);
             }
             caller.answer(&reply, Timestamp::now());
         });
