@@ -39,6 +39,13 @@ fn documents_and_filters_of_redis() {
     assert_has_documents_and_filters(&target);
 }
 
+/// Redis 8.8.0 with RediSearch 2.10.20 has written this file, with one hash and one index.
+#[test]
+fn a_file_with_an_index_loads_without_it() {
+    let target = Server::lone(&[]);
+    import(&[&format!("{FOLDER}/search.rdb"), &target.addr], 0, &["run FT.CREATE again", "1 key"]);
+}
+
 /// Imports a file with these records and no checksum.
 #[track_caller]
 fn import_records(target: &Server, records: &[&[u8]], flags: &[&str], code: i32, text: &str) {
