@@ -123,6 +123,15 @@ pub(super) fn list(
             "their keys stay locked until it reaches the other nodes, so check the network";
         add(false, format!("transactions are in doubt at {}: {advice}", parts.node));
     }
+    for index in full.indexes.iter().filter(|it| it.lacks_memory) {
+        add(
+            false,
+            format!(
+                "the index {:?} cannot be built for lack of memory: raise maxmemory",
+                index.name
+            ),
+        );
+    }
     symptoms.diagnoses.iter().for_each(|text| add(false, text.clone()));
     all.sort_by_key(|problem| !problem.is_severe);
     all

@@ -13,6 +13,8 @@ pub(crate) struct IndexReport {
     pub(crate) bytes: u64,
     /// From 0 to 1, at the node that has got least far.
     pub(crate) built: f64,
+    /// Building has stopped until memory is free.
+    pub(crate) lacks_memory: bool,
 }
 
 impl IndexReport {
@@ -23,6 +25,7 @@ impl IndexReport {
         sum.keys += self.keys;
         sum.failures += self.failures;
         sum.bytes += self.bytes;
+        sum.lacks_memory |= self.lacks_memory;
         sum.built = sum.built.min(self.built);
     }
 }

@@ -10,6 +10,7 @@ use expression::{Expression, is_true};
 use std::collections::{BTreeMap, BTreeSet};
 
 const STEPS_MAX: usize = 64;
+const INPUTS_MAX: usize = 256;
 /// As in Redis, SORTBY without MAX or LIMIT keeps so many rows.
 const SORTED_DEFAULT: usize = 10;
 
@@ -18,8 +19,8 @@ type Rows = Vec<Vec<Named>>;
 #[derive(Default)]
 pub(super) struct Pipeline {
     steps: Vec<Step>,
-    /// The fields that the steps need from the nodes.
-    pub(super) inputs: BTreeSet<String>,
+    /// The fields that the steps need from the nodes, in the order in which rows have them.
+    pub(super) inputs: Vec<String>,
     /// The fields that the steps so far have made.
     made: BTreeSet<String>,
     /// Rows have no other fields than those any more.
@@ -120,7 +121,14 @@ impl Pipeline {
             if self.is_grouped {
                 return Err(unknown_property(name));
             }
-            self.inputs.insert(name.to_owned());
+            if self.inputs.iter().all(|it| it != name) {
+                self.inputs.push(name.to_owned());
+            }
+            if self.inputs.len() > INPUTS_MAX {
+                return Err(invalid(format_args!(
+                    "the steps of FT.AGGREGATE may use {INPUTS_MAX} fields"
+                )));
+            }
         }
         Ok(())
     }

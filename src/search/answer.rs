@@ -29,6 +29,8 @@ pub(crate) enum Wanted {
     Corpus,
     /// The best matches. A node that is given no corpus uses its own.
     Rows(Option<Corpus>),
+    /// The same, even while the index is being built. Deleting these keys frees the memory that building may wait for.
+    RowsSoFar,
 }
 
 /// A match.
@@ -66,7 +68,7 @@ pub(crate) struct Answer {
     /// The slots whose keys it is about, and the number of the rules of `colocate` that have put them there.
     pub(super) slots: Vec<Range<u16>>,
     pub(super) rules: u64,
-    /// Below 1 while the index is being built. Only [`Wanted::Info`] is answered then.
+    /// Below 1 while the index is being built. There are no rows then, except for [`Wanted::RowsSoFar`].
     pub(super) built: f64,
     pub(super) lacks_memory: bool,
     pub(super) index_bytes: u64,

@@ -167,9 +167,9 @@ impl Catalog {
     pub(crate) fn reports(&self) -> Vec<IndexReport> {
         let state = self.state.lock();
         let report = |(name, known): (&String, &Known)| {
-            let Status { keys, failures, bytes, built, .. } =
+            let Status { keys, failures, bytes, built, lacks_memory } =
                 state.indexes.get(&known.id)?.status();
-            Some(IndexReport { name: name.clone(), keys, failures, bytes, built })
+            Some(IndexReport { name: name.clone(), keys, failures, bytes, built, lacks_memory })
         };
         state.by_name.iter().filter_map(report).collect()
     }

@@ -52,11 +52,12 @@ pub(crate) fn answer(
     let view = View { blocks: &snapshot.blocks, scope, has_all_slots: scope.slots.len() == SLOTS };
     match wanted {
         Wanted::Info => view.count(&mut answer),
-        _ if answer.check_built().is_err() => {}
+        Wanted::Corpus | Wanted::Rows(_) if answer.check_built().is_err() => {}
         Wanted::Corpus => {
             answer.corpus = view.corpus(&Request::parse(args, index.schema())?.query, allowance)?
         }
-        Wanted::Rows(mut corpus) => {
+        Wanted::Rows(_) | Wanted::RowsSoFar => {
+            let mut corpus = if let Wanted::Rows(corpus) = wanted { corpus } else { None };
             let request = &Request::parse(args, index.schema())?;
             if corpus.is_none() && request.needs_corpus() {
                 corpus = Some(view.corpus(&request.query, allowance)?);

@@ -36,6 +36,7 @@ fn documents() {
         ("JSON.SET d $ {}", "OK"),
         ("HSET e t green", "1"),
         ("FT._LIST", "[i]"),
+        ("FT.SEARCH i 'g* *a @g:{x*}' NOCONTENT", "[1 b]"),
         ("FT.SEARCH i -green", "[1 d [$ {}]]"),
         (r#"FT.SEARCH i '"green tea"' NOCONTENT"#, "[1 b]"),
         (r#"FT.SEARCH i '@g:{x\,y} @g:{""} -@g:{x}' NOCONTENT DIALECT 2"#, "[1 b]"),

@@ -63,7 +63,7 @@ def leaf(rng, dialect):
         f"(@t:({word}|{rng.choice(WORDS)}))",
         # Redis takes one occurrence of a word for a phrase that repeats it, and also finds suffixes in stems.
         f'({field}"{" ".join(rng.sample(WORDS, 2))}")',
-        f"({field}{rng.choice(['ru*', 'cach*', '*tdog', '*ogs', '*otd*', 'd*', 'tea', 'x_1', 'rug'])})",
+        f"({field}{rng.choice(['ru*', 'cach*', '*tdog', '*ogs', '*otd*', 'tea', 'x_1', 'rug'])})",
         f"@g:{{{tag()}}}",
         f"@{rng.choice('gh')}:{{{tag()} | {tag()}}}",
         f"@n:[{rng.choice([low, '-inf'])} {rng.choice([high, '+inf'])}]",

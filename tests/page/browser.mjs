@@ -105,6 +105,15 @@ test("what compression saves shows by prefix", async (t) => {
   });
 });
 
+test("each search index has a row", async (t) => {
+  const up = await start(t, "up --port 0");
+  await visit("indexes", up.url, {}, async (page) => {
+    await up.cli("ft.create", "<b>goods", "schema", "price", "numeric");
+    await up.cli("hset", "tea", "price", "3");
+    await sees(page, "#indexes tr", /^<b>goods1.*100/);
+  });
+});
+
 test("a node dies, and its standby takes over", async (t) => {
   await larder("cluster keygen key");
   const member = "127.0.0.1:0 --cluster-key-file key --cluster-addr 127.0.0.1:0";

@@ -105,6 +105,7 @@ fn users_find_only_their_keys() {
     assert!(user.cmd("FT.DROPINDEX i").text().starts_with("NOPERM"));
     run(admin, "ACL SETUSER ann resetkeys %R~k*");
     assert!(user.cmd("FT.DROPINDEX i DD").text().starts_with("NOPERM"));
+    assert_eq!(run(admin, "ACL LOG").items()[0].field("object").unwrap().text(), "k0");
     assert_eq!(count(user), 29);
 }
 
@@ -138,9 +139,13 @@ fn a_full_cache_levels_off_and_keeps_its_hits() {
         conn.cmd("FT.SEARCH j * TIMEOUT 300").text().starts_with("OOM")
     });
     assert!(info(conn, "used_memory") < LIMIT_BYTES * 11 / 10);
+    assert!(site.run(&format!("stats {}", site.addr(1))).out.contains("waiting for memory"));
     run(conn, "CONFIG SET maxmemory-policy allkeys-lru");
     assert!(run(conn, "FT.SEARCH j * TIMEOUT 0").items()[0].int() > 3000);
-    _ = ["FT.DROPINDEX j DD", "FT.DROPINDEX i"].map(|it| run(conn, it));
+    // An index that waits for memory can still delete its keys.
+    _ = ["CONFIG SET maxmemory-policy noeviction", &CREATE.replace(" i ", " k ")]
+        .map(|it| run(conn, it));
+    _ = ["FT.DROPINDEX k DD", "FT.DROPINDEX j", "FT.DROPINDEX i"].map(|it| run(conn, it));
     assert_eq!(run(conn, "DBSIZE").int(), 0);
     wait_for("free memory", LIMIT, || info(conn, "used_memory") < empty + (1 << 20));
 }
@@ -164,6 +169,10 @@ fn a_huge_key_and_a_slow_query_hold_up_nobody() {
     }
     assert_eq!(slow.try_read(Duration::from_millis(1)), None);
     assert!(slow.read().text().contains("Timeout"));
+    let logged = run(conn, "SLOWLOG GET");
+    assert!(logged.items().iter().any(
+        |it| it.items()[2].int() > 2_900_000 && it.items()[3].items()[0].text() == "FT.SEARCH"
+    ));
 }
 
 /// A client that alone writes the keys with its tag, and so knows what each of its queries must find.

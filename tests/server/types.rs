@@ -244,7 +244,7 @@ fn three_servers_keep_them_through_moves_failures_and_backups() {
     keys()
         .zip(SIZES.iter().cycle())
         .for_each(|((of, key), &bytes)| drop(run(conn, &of.create(&key, bytes))));
-    let (is_running, stopped) = std::sync::mpsc::channel::<()>();
+    let (is_running, stopped) = std::sync::mpsc::sync_channel::<()>(0);
     let mut writer = servers[0].conn();
     let writer = std::thread::spawn(move || {
         let rounds = std::iter::repeat_with(|| {

@@ -16,6 +16,9 @@ pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
         if index.built < 1.0 {
             text += &format!("; {:.0} % built", index.built * 100.0);
         }
+        if index.lacks_memory {
+            text += ", and waiting for memory";
+        }
         if index.failures > 0 {
             text += &format!("; {} malformed, see FT.INFO", count(index.failures));
         }

@@ -18,7 +18,7 @@ use crate::search::{
     self, Allowance, Answer, Definition, Known, Question, Request, Schema, Wanted,
 };
 use crate::server::failure::NodeReply;
-use crate::server::{Call, Outcome, Server, sleep};
+use crate::server::{Call, Client, Outcome, Server, sleep};
 use crate::state::User;
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
@@ -45,18 +45,21 @@ impl Coordinator {
             return call.refuse(Error::new("ERR Cannot create or use an index on db != 0"));
         }
         call.session.client.note_command(found.id);
-        let request = args.to_owned();
+        let (request, began) = (args.to_owned(), Timestamp::now());
         let task = Task {
             router: self.router.clone(),
             caller: Caller::reserve(call, found.id, request.memory(), false),
             class: call.session.link_class,
             user: call.session.user.clone(),
+            client: call.session.client.clone(),
             found,
         };
         tokio::task::spawn_local(async move {
             let reply =
                 task.run(request.args()).await.unwrap_or_else(|error| raw::encode_error(&error));
-            task.caller.answer(&reply, Timestamp::now());
+            let now = Timestamp::now();
+            task.server().note_slow(now.ns_since(began), found.id, request.args(), &task.client);
+            task.caller.answer(&reply, now);
         });
         Outcome::UnderWay
     }
@@ -101,6 +104,7 @@ struct Task {
     caller: Caller,
     class: Class,
     user: Arc<User>,
+    client: Arc<Client>,
     found: Found,
 }
 
@@ -157,12 +161,17 @@ impl Task {
         let may_read = |key: &[u8]| self.user.permissions.allow_read(self.found.id, key);
         match schema.prefixes.iter().find(|it| !may_read(it) || !may_read(&[it, &end[..]].concat()))
         {
-            Some(prefix) => Err(Error::from(format!(
-                "NOPERM this user may not read all keys of the index: it needs ~{}*",
-                prefix[..prefix.len().min(128)].escape_ascii()
-            ))),
+            Some(prefix) => Err(self.deny("read", &[prefix, &b"*"[..]].concat())),
             None => Ok(()),
         }
+    }
+
+    fn deny(&self, verb: &str, keys: &[u8]) -> Error {
+        self.server().log_refusal((&self.user.name, &self.client), ("key", keys), "toplevel");
+        let keys = keys[..keys.len().min(128)].escape_ascii();
+        Error::from(format!(
+            "NOPERM this user may not {verb} all keys of the index: it needs ~{keys}"
+        ))
     }
 
     async fn create(&self, args: Args<'_>) -> Result<(), Error> {
@@ -203,17 +212,17 @@ impl Task {
         ]);
         loop {
             let allowance = self.allowance(search::TIMEOUT_DEFAULT);
-            let keys = self
-                .gather(index, &Wanted::Rows(None), request.args(), allowance)
-                .await?
-                .into_keys();
-            if !keys.iter().all(|key| self.user.permissions.allow_write(self.found.id, key)) {
-                return Err(Error::new("NOPERM this user may not delete all keys of the index"));
+            let answer = self.gather(index, &Wanted::RowsSoFar, request.args(), allowance).await?;
+            let (is_built, keys) = (answer.check_built().is_ok(), answer.into_keys());
+            if let Some(key) =
+                keys.iter().find(|key| !self.user.permissions.allow_write(self.found.id, key))
+            {
+                return Err(self.deny("delete", key));
             }
             for keys in keys.chunks(KEYS_AT_ONCE) {
                 self.persist(async || self.send("UNLINK", keys).await).await?;
             }
-            if keys.len() < DELETED_PAGE {
+            if is_built && keys.len() < DELETED_PAGE {
                 return Ok(());
             }
         }
@@ -295,7 +304,10 @@ impl Task {
             let asked = self.persist(async || self.ask(index, wanted, args, allowance).await).await;
             let answer = asked
                 .map_err(|error| if error == search::TIMED_OUT { timed_out } else { error })?;
-            let Err(building) = answer.check_built() else { return Ok(answer) };
+            let is_enough = matches!(wanted, Wanted::RowsSoFar) && answer.bytes() > 0;
+            let (Err(building), false) = (answer.check_built(), is_enough) else {
+                return Ok(answer);
+            };
             timed_out = building;
             sleep(PAUSE).await;
         }

@@ -24,8 +24,6 @@ const TERMS_MAX: usize = 16_384;
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 const NO_EMPTY: &str = "Use `INDEXEMPTY` in field creation to find empty strings";
 const VECTORS_MAX: usize = 16;
-/// As in Redis, a shorter prefix or suffix matches nothing.
-const AFFIX_BYTES_MIN: usize = 2;
 const METERS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("ft", 0.3048)];
 
 type Clause = Result<Option<Filter>, Error>;
@@ -239,6 +237,9 @@ impl<'a> Parser<'a> {
             named.push(field);
         }
         self.at.expect(":")?;
+        if matches!(self.at.peek(), Some(b'{' | b'[')) {
+            return Err(self.at.error("expected words after a TEXT field"));
+        }
         let fields: Vec<_> = outer.iter().copied().filter(|it| named.contains(it)).collect();
         if self.settings.dialect == 1 { self.union(&fields) } else { self.clause(&fields) }
     }
@@ -315,9 +316,6 @@ impl<'a> Parser<'a> {
         if is_whole && self.schema.stop_words.contains(&word) {
             return Ok(None);
         }
-        if !is_whole && word.len() < AFFIX_BYTES_MIN {
-            return Ok(Some(Filter::Nothing));
-        }
         self.add_word(fields, |is_stemmed| match is_stemmed && is_whole {
             true => Pattern::stemmed(&word),
             false => Pattern::new(&[&word], wildcards),
@@ -366,7 +364,7 @@ impl<'a> Parser<'a> {
             words.join(&b' ')
         };
         let wildcards = Wildcards { before, after: self.at.take_adjacent("*") };
-        if wildcards != Wildcards::default() && tag.len() < AFFIX_BYTES_MIN {
+        if wildcards != Wildcards::default() && tag.is_empty() {
             return Ok(Filter::Nothing);
         }
         if tag.is_empty() {

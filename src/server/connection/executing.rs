@@ -3,7 +3,7 @@
 use super::batch::{BatchEnd, Progress, Request};
 use super::pause::TURN_REQUESTS;
 use super::{Connection, Gate, Worker};
-use crate::command::{lookup, renames};
+use crate::command::{flag, lookup, renames};
 use crate::resp::renames::Renames;
 use crate::resp::{Error, Output, Reply};
 use crate::server::colocation::Waits;
@@ -218,6 +218,8 @@ impl<S: Service> Connection<S> {
                 (Outcome::Pending | Outcome::UnderWay, Some(found))
                     if (is_exact || matches!(found.row.route, Route::LocalAndNodes(_)))
                         && progress.untimed == 0
+                        // A search is logged when it ends.
+                        && !found.row.has(flag::SEARCH)
                         && server.store.is_none() =>
                 {
                     let began = std::mem::replace(&mut progress.end, Timestamp::now());
