@@ -46,6 +46,12 @@ impl Pulse {
         *self.0.lock() = 0;
     }
 
+    fn during(&self, work: impl FnOnce()) {
+        self.work();
+        work();
+        self.rest();
+    }
+
     fn beat(&self, connection: &StdStream) {
         let mut left = self.0.lock();
         if *left > 0 {
@@ -65,7 +71,7 @@ pub(super) fn serve<T>(
 ) -> Result<T> {
     let (twin, pulse) = (socket.try_clone()?, &Pulse::default());
     let (socket, buffer) = (socket.blocking(TICK)?, Vec::new());
-    let mut inlet = Inlet { server, stream, socket, buffer, unread: 0..0, unanswered: None };
+    let mut inlet = Inlet { server, pulse, stream, socket, buffer, unread: 0..0, unanswered: None };
     let followed = std::thread::scope(|scope| -> Result<T> {
         let (_running, ended) = sync_channel::<()>(0);
         std::thread::Builder::new().name("pulse".to_owned()).spawn_scoped(scope, move || {
@@ -83,6 +89,8 @@ pub(super) fn serve<T>(
 
 pub(super) struct Inlet<'a> {
     server: &'a Server,
+    /// Beats while the buffer is resized, which for a huge value takes longer than the owner waits.
+    pulse: &'a Pulse,
     stream: u64,
     socket: StdStream,
     /// Frames are applied from where they were received.
@@ -128,7 +136,7 @@ impl Inlet<'_> {
         self.unread = 0..self.unread.len();
         if self.buffer.len() > KEPT_BYTES_MAX {
             self.buffer.truncate(self.unread.end);
-            self.buffer.shrink_to_fit();
+            self.pulse.during(|| self.buffer.shrink_to_fit());
         }
     }
 
@@ -139,7 +147,7 @@ impl Inlet<'_> {
         ensure!(!server.is_stopping(), "the standby is stopping");
         let end = self.unread.end;
         if self.buffer.len() < end + READ_BYTES / 2 {
-            self.buffer.resize(end + READ_BYTES, 0);
+            self.pulse.during(|| self.buffer.resize(end + READ_BYTES, 0));
         }
         let count = match self.socket.read(&mut self.buffer[end..][..READ_BYTES / 2]) {
             Err(error) if is_pause(&error) => return Ok(()),
