@@ -283,3 +283,4 @@ impl crate::server::Replies {
 
 // A private field would take this trait away.
 impl std::panic::UnwindSafe for crate::cluster::ClusterHandle {}
+impl std::panic::UnwindSafe for crate::state::Client {}

@@ -1,6 +1,6 @@
 //! JSON documents, and the paths that select values in them.
 //!
-//! A document is kept as validated text without white space, in which each value has only one spelling ([`parse`]). So
+//! A document is kept as validated text without white space, in which each value has only one spelling ([`parse()`]). So
 //! it costs what a string does, compresses like one, and is returned without being encoded. A [`Path`] finds values by
 //! scanning that text. Scanning and rewriting a large document would be slow, so an array or object of more than a few
 //! kilobytes is cut into short runs of its children (`json/tree.rs`). [`Json`] reads either form.
