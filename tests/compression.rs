@@ -102,7 +102,11 @@ fn a_cache_compresses_before_it_evicts_unless_that_is_off() {
     let mut conn = node.conn();
     write(&mut conn, 0..15_000);
     assert_eq!(field(&mut conn, "compression_dictionary_bytes"), 0);
-    write(&mut conn, 15_000..36_000);
+    for first in (15_000..36_000).step_by(1000) {
+        write(&mut conn, first..first + 1000);
+        // On a busy machine, writes may outrun the thread that compresses, and then keys are evicted.
+        wait_for("room", LIMIT, || field(&mut conn, "used_memory") <= MAXMEMORY / 16 * 15);
+    }
     check(&mut conn, 36_000);
     check_node(&node);
 

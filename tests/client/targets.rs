@@ -120,6 +120,6 @@ fn arguments_that_look_like_flags_are_sent() {
         let echoed = typed(&format!("client -p {} echo {word}", node.port), &[]);
         assert_eq!(echoed.ok(), format!("{word}\n"));
     }
-    let unknown = typed(&format!("client -p {} json.get k", node.port), &[]);
-    assert!(unknown.out.contains("unknown command 'json.get'"), "{unknown:#?}");
+    let unknown = typed(&format!("client -p {} ts.get k", node.port), &[]);
+    assert!(unknown.out.contains("unknown command 'ts.get'"), "{unknown:#?}");
 }

@@ -156,14 +156,17 @@ fn nodes_evict_no_connection_of_a_coordinator() {
         let coordinator = Server::coordinator(&[&node], &[]);
         let mut subscriber = coordinator.conn();
         subscriber.cmd("SUBSCRIBE news");
-        let clients = node.conn().cmd("CLIENT LIST").text();
+        let mut clients = String::new();
+        wait_for("the links for heartbeats and subscriptions", Duration::from_secs(30), || {
+            clients = node.conn().cmd("CLIENT LIST").text();
+            clients.matches(" name=larder-").count() >= 2
+        });
         let flags = |line: &str| {
             let flags = line.split(' ').find_map(|field| field.strip_prefix("flags="));
             flags.unwrap().to_owned()
         };
         let own: Vec<String> =
             clients.lines().filter(|line| line.contains(" name=larder-")).map(flags).collect();
-        assert!(own.len() >= 2, "heartbeats and subscriptions: {clients}");
         assert!(own.iter().all(|flags| flags.contains('e')), "{clients}");
     }
 }

@@ -267,7 +267,8 @@ fn three_servers_keep_them_through_moves_failures_and_backups() {
 
     let (expected, addr) = (contents(&servers[0]), site.addr(1));
     site.run(&format!("backup all.backup {addr}")).ok();
-    site.run(&format!("export {addr} all.rdb")).ok();
+    let exported = site.run(&format!("export {addr} all.rdb"));
+    assert!(exported.code == Some(0) && exported.err.contains("Bloom filters: 48"), "{exported:?}");
     site.run(&format!("cluster stop {addr}")).ok();
     servers.iter_mut().for_each(|it| assert!(it.wait_exit(LIMIT).success()));
     let servers = [1, 2, 3, 4].map(|it| site.machine(it, FLAGS)).map(Starting::ready);

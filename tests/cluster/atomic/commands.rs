@@ -10,7 +10,7 @@ const NAMES: [&str; 3] = ["@a", "@b", "@c"];
 
 /// The commands that make three keys of different nodes, and the cases for them.
 #[rustfmt::skip]
-const CASES: [([&str; 3], &[&str]); 9] = [
+const CASES: [([&str; 3], &[&str]); 10] = [
     (["SET @a ohmytext", "SET @b 12;APPEND @b 3", "SET @c mynewtext"], &[
         "LCS @a @c IDX WITHMATCHLEN", "BITOP XOR @a @b @c", "BITOP NOT @a @b @c", "RENAME @b @a", "MGET @a @b",
         "MSET @a 1 @b 2", "MSETNX @a 1 @b 2 @a 3", "MSETNX @a 1 @b", "MSETEX 2 @a 1 @b 2 KEEPTTL XX",
@@ -36,6 +36,9 @@ const CASES: [([&str; 3], &[&str]); 9] = [
     (["GEOADD @a 13 38 x 15 37 y", "SET @b 1", "SET @c 1"], &[
         "GEORADIUS @a 15 37 100 km STOREDIST @c STORE @b", "GEORADIUSBYMEMBER @a x 500 km STOREDIST @b",
         "GEOSEARCHSTORE @b @a FROMMEMBER y BYBOX 900 900 km COUNT 1",
+    ]),
+    (["JSON.SET @a $ [1]", "JSON.SET @b $ [2,3]", "SET @c text"], &[
+        "JSON.MGET @a @b @c $[0]", "JSON.MSET @a $ 4 @b $[1] 5 @a $ [6]", "JSON.MSET @a $[0] 4 @b $[9] 5", "COPY @a @b REPLACE",
     ]),
     (["PFADD @a 1 2", "PFADD @b 2 3", "SET @c text"], &["PFCOUNT @a @b", "PFMERGE @a @b", "PFMERGE @b @c"]),
     (["XADD @a 1 f v;XADD @a 2 f w;XGROUP CREATE @a g 0", "XADD @b 3 f v;XGROUP CREATE @b g 0", "XADD @c 4 f v"], &[
