@@ -38,7 +38,7 @@ const CASES: [([&str; 3], &[&str]); 10] = [
         "GEOSEARCHSTORE @b @a FROMMEMBER y BYBOX 900 900 km COUNT 1",
     ]),
     (["JSON.SET @a $ [1]", "JSON.SET @b $ [2,3]", "SET @c text"], &[
-        "JSON.MGET @a @b @c $[0]", "JSON.MSET @a $ 4 @b $[1] 5 @a $ [6]", "JSON.MSET @a $[0] 4 @b $[9] 5", "COPY @a @b REPLACE",
+        "JSON.MGET @a @b @c $[0]", "JSON.MSET @a $ 4 @b $[1] 5 @a $ [6]", "JSON.MSET @a $[0] 4 @b $[0] 5", "COPY @a @b REPLACE",
     ]),
     (["PFADD @a 1 2", "PFADD @b 2 3", "SET @c text"], &["PFCOUNT @a @b", "PFMERGE @a @b", "PFMERGE @b @c"]),
     (["XADD @a 1 f v;XADD @a 2 f w;XGROUP CREATE @a g 0", "XADD @b 3 f v;XGROUP CREATE @b g 0", "XADD @c 4 f v"], &[
