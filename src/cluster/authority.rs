@@ -45,7 +45,6 @@ use super::table::{ClusterId, ClusterTable, Epoch, Member, NodeId};
 use crate::config::Recovery;
 use crate::slot::SlotSet;
 use moves::Moves;
-use patience::Fate;
 use pause::Pause;
 use plan::{Plan, Release, Situation, plan};
 use std::collections::BTreeMap;
@@ -609,7 +608,7 @@ impl<T: TableAuthority> Authority<T> {
         if table.has_tenures() {
             // Requests would wait for their takeover.
             let heirs = table.streams().filter(|(owner, it)| {
-                down.contains(&owner.id) && self.standby_fate(it, now_ms) != Fate::Present
+                down.contains(&owner.id) && !self.may_soon_take_over(it, now_ms)
             });
             down.extend(heirs.map(|(_, stream)| stream.standby.id).collect::<Vec<_>>());
         }

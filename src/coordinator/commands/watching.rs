@@ -148,6 +148,7 @@ impl Coordinator {
         for key in args.from(1) {
             watching.add(db, key);
         }
+        let watch = watching.watch.clone();
         let new = || Box::new(Lanes { epoch, lanes: Vec::new(), local: None });
         let Some(lanes) = watching.lanes.get_or_insert_with(|| new()).downcast_mut::<Lanes>()
         else {
@@ -180,7 +181,7 @@ impl Coordinator {
                     Ok(answer) if answer.starts_with(b"-") => reply = answer,
                     Ok(_) => {}
                     // The keys count as changed, as they would after the takeover.
-                    Err(error) if is_protected && is_loss(&error) => {}
+                    Err(error) if is_protected && is_loss(&error) => watch.touch(),
                     Err(failure) => reply = failure.encode(),
                 }
             }
