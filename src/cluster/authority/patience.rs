@@ -116,11 +116,14 @@ impl<T: TableAuthority> Authority<T> {
         )
     }
 
-    /// Returns whether requests should wait for a standby. A new leader has the standby's last heartbeat, but no report
-    /// until the next one. If the standby counted as down meanwhile, all requests that wait for it would fail.
+    /// Returns whether requests should wait for a standby. A new leader has no report of the standby until the
+    /// standby's next heartbeat. If the standby counted as down meanwhile, all requests that wait for it would fail.
     pub(super) fn may_soon_take_over(&self, stream: &Stream, now_ms: u64) -> bool {
-        match self.up(stream.standby.id, now_ms).filter(|peer| peer.report.is_none()) {
-            Some(peer) => peer.heartbeat.incarnation == stream.standby_incarnation,
+        let peer = self.peers.get(&stream.standby.id);
+        match peer.filter(|peer| peer.report.is_none() && !peer.is_down(now_ms)) {
+            Some(peer) => {
+                !peer.was_heard() || peer.heartbeat.incarnation == stream.standby_incarnation
+            }
             None => self.standby_fate(stream, now_ms) == Fate::Present,
         }
     }

@@ -51,6 +51,8 @@ pub(super) struct AuthorityState {
     pub(super) register_ms: u64,
     /// The voters that are down, and since when.
     pub(super) missed_voters: BTreeMap<VoterId, u64>,
+    /// The members of the Raft group that the coordinators were last told about, and whether each votes.
+    pub(super) announced_voters: BTreeMap<VoterId, bool>,
     /// When to check the spread of the owners next.
     pub(super) spread_ms: u64,
     /// The channels for the answers to pending heartbeats.
@@ -124,6 +126,7 @@ impl AuthorityState {
             began_ms: now_ms,
             register_ms: now_ms,
             missed_voters: BTreeMap::new(),
+            announced_voters: BTreeMap::new(),
             spread_ms: now_ms,
             channels: BTreeMap::new(),
             writing: None,

@@ -130,7 +130,25 @@ impl<N: Connections> Driver<N> {
                     });
                 }
             }
-            Event::Changed => self.check_leader(),
+            Event::Changed => {
+                self.check_leader();
+                self.announce_voters();
+            }
+        }
+    }
+
+    /// Has all coordinators fetch the status when the Raft group has changed. Otherwise, if this leader died before their
+    /// next heartbeats, they would count the wrong voters and give up on the election. And a new voter would still act as
+    /// an observer (`network/pacing.rs`), whose knowledge of the nodes is too old for a leader.
+    fn announce_voters(&mut self) {
+        let Some(decides) = &mut self.decides else { return };
+        let Some(members) = self.group.as_ref().and_then(Group::raft_members) else { return };
+        let voters = members.iter().map(|it| (it.id, it.is_voter)).collect();
+        if std::mem::replace(&mut decides.announced_voters, voters) != decides.announced_voters {
+            let epoch = self.follower.cluster_table().epoch;
+            for id in self.network.coordinators() {
+                self.network.ask(id, Request::News(epoch));
+            }
         }
     }
 

@@ -108,13 +108,16 @@ fn a_new_leader_lets_requests_wait_for_a_standby_that_has_not_reported_yet() {
     scene.0.authority.set_level(3);
     assert_eq!(scene.run(4000, &[OWNER, STANDBY]), [(1, Some(2))]);
     let Scene(mut tester, now) = scene;
-    let decider = FileAuthority::with_table(tester.table().clone(), 0);
-    let heard = tester.authority.peers().values().map(|peer| (peer.heartbeat.clone(), now));
-    let mut leader = Authority::succeed(decider, STEP_SLOTS, now, heard);
-    leader.closed(now, id(1));
-    assert_eq!(leader.down, [id(1)]);
-    leader.closed(now, id(2));
-    assert_eq!(leader.down, [id(1), id(2)]);
+    // As a follower, the leader has heard only the owner, or the standby too.
+    for count in [1, 2] {
+        let decider = FileAuthority::with_table(tester.table().clone(), 0);
+        let heard = tester.authority.peers().values().map(|peer| (peer.heartbeat.clone(), now));
+        let mut leader = Authority::succeed(decider, STEP_SLOTS, now, heard.take(count));
+        leader.closed(now, id(1));
+        assert_eq!(leader.down, [id(1)]);
+        leader.closed(now, id(2));
+        assert_eq!(leader.down, [id(1), id(2)]);
+    }
 }
 
 #[test]
