@@ -434,12 +434,25 @@ impl<R: Read + Seek> Reader<R> {
 pub(super) fn check_versions(mut content: &[u8]) -> Result<()> {
     ensure!(content.len() >= 4, damaged(0));
     let (file, records) = (content.get_u16_le(), content.get_u16_le());
-    ensure!(
-        file <= VERSION && records <= journal::VERSION,
-        "a newer release of Larder has written it, in format {file}.{records}; this one reads up to {VERSION}.{}",
-        journal::VERSION
-    );
+    ensure!(file <= VERSION && records <= journal::VERSION, NewerFormat { file, records });
     Ok(())
+}
+
+/// The error for a file that is not damaged, and that the release which wrote it can still load.
+#[derive(Debug)]
+pub(super) struct NewerFormat {
+    file: u16,
+    records: u16,
+}
+
+impl std::fmt::Display for NewerFormat {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (NewerFormat { file, records }, known) = (self, journal::VERSION);
+        write!(
+            out,
+            "a newer release of Larder has written it, in format {file}.{records}; this one reads up to {VERSION}.{known}"
+        )
+    }
 }
 
 pub(super) fn damaged(offset: u64) -> String {

@@ -8,6 +8,7 @@
 //! the slot table counts on that file (`membership/member_file.rs`).
 
 use super::directory::{self, FINAL, LATEST, LOG};
+use super::format::NewerFormat;
 use super::inspect::{Inspected, inspect, verify};
 use super::note::Note;
 use super::{kept, named, put_back, watermark};
@@ -139,7 +140,9 @@ fn read_node(directory: &Path, is_lone: bool) -> Result<Vec<Candidate>> {
                     );
                 }
             }
-            Err(error) if is_forbidden(&error) || is_lone && !is_spare => {
+            Err(error)
+                if is_forbidden(&error) || error.is::<NewerFormat>() || is_lone && !is_spare =>
+            {
                 return Err(refusal(error));
             }
             Err(error) if is_spare => {

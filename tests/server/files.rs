@@ -292,6 +292,22 @@ fn the_slots_of_a_cluster_wait_if_their_only_copy_is_damaged() {
 }
 
 #[test]
+fn a_server_of_a_cluster_keeps_the_file_of_a_newer_release() {
+    let site = Site::new();
+    let [mut first, _second, _third] = site.three(LOG);
+    first.kill();
+    let (log, versions) = (site.path("1/node-1/append.log"), [99, 0, 1, 0]);
+    let sum = twox_hash::XxHash3_64::oneshot_with_seed(8 << 8, &versions).to_le_bytes();
+    let mut newer = fs::read(&log).unwrap();
+    newer[17..29].copy_from_slice(&[&versions[..], &sum].concat());
+    fs::write(&log, &newer).unwrap();
+    let mut first = site.machine(1, LOG).0;
+    assert_eq!(first.wait_exit(LIMIT).code(), Some(1));
+    assert!(first.last_words().contains("newer release"));
+    assert!(fs::read(log).unwrap() == newer);
+}
+
+#[test]
 fn a_bad_copy_over_the_named_snapshot_harms_no_other_file() {
     let site = Site::new();
     let server = site.alone("--dir data");
