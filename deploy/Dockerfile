@@ -16,11 +16,13 @@ RUN install -d -o 10001 -g 10001 /data
 COPY deploy/entrypoint /usr/local/bin/entrypoint
 RUN ln -s entrypoint /usr/local/bin/redis-server
 COPY --from=build /source/target/dist/larder /usr/local/bin/larder
+# Not root: Kubernetes with runAsNonRoot, and Compose without capabilities, could not start the image.
 USER 10001:10001
 WORKDIR /data
 VOLUME ["/data"]
-ENV LARDER_METRICS=0.0.0.0:9121
+# /dev/shm is writable even in a read-only container.
+ENV LARDER_DEFAULT_METRICS=0.0.0.0:9121 LARDER_HEALTH_SOCKET=/dev/shm/larder-health
 EXPOSE 6379 9121
 HEALTHCHECK --interval=5s --timeout=8s --start-period=10m \
-    CMD ["curl", "--silent", "--fail-with-body", "--noproxy", "*", "http://127.0.0.1:9121/healthz"]
+    CMD ["curl", "--silent", "--fail-with-body", "--unix-socket", "/dev/shm/larder-health", "http://localhost/healthz"]
 ENTRYPOINT ["entrypoint"]

@@ -7,6 +7,7 @@
 
 mod families;
 mod guard;
+pub(crate) mod health_socket;
 mod histogram;
 mod live;
 mod page;
@@ -129,35 +130,33 @@ impl Metrics {
     ///
     /// The thread or its runtime cannot be created.
     pub fn serve(self, running: &mut Running) -> Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .context("cannot start the metrics runtime")?;
-        let source = Arc::new(Source {
-            server: running.server.clone(),
-            loopback: running.loopback.clone(),
-            logins: self.logins.0,
-            guard: self.guard,
-            live: tokio::sync::Mutex::default(),
-            answers: Semaphore::new(ANSWERS_MAX),
-            node_reports: Arc::new(Semaphore::new(ANSWERS_MAX)),
-        });
-        let thread = std::thread::Builder::new().name("metrics".to_owned()).spawn(move || {
-            runtime.block_on(async {
-                let server = source.server.clone();
-                tokio::select! {
-                    () = server.stopped() => {}
-                    Err(error) = accept(self.listener, source) => {
-                        tracing::error!(%error, "metrics are not served any more");
-                    }
-                }
-            });
-            // A report may still wait for the end of a script.
-            runtime.shutdown_background();
-        });
-        running.adopt(thread.context("cannot start the metrics thread")?);
-        Ok(())
+        let source = Source::new(running, self.logins.0, self.guard);
+        serve_on_thread(running, accept(self.listener, source))
     }
+}
+
+/// Runs a loop that accepts connections on a thread of its own, until the server stops.
+fn serve_on_thread(
+    running: &mut Running,
+    accepting: impl Future<Output = Result<Infallible>> + Send + 'static,
+) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the metrics runtime")?;
+    let server = running.server.clone();
+    let thread = std::thread::Builder::new().name("metrics".to_owned()).spawn(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                () = server.stopped() => {}
+                Err(error) = accepting => tracing::error!(%error, "metrics are not served any more"),
+            }
+        });
+        // A report may still wait for the end of a script.
+        runtime.shutdown_background();
+    });
+    running.adopt(thread.context("cannot start the metrics thread")?);
+    Ok(())
 }
 
 async fn accept(listener: TcpListener, source: Arc<Source>) -> Result<Infallible> {
@@ -268,6 +267,18 @@ struct Source {
 }
 
 impl Source {
+    fn new(running: &Running, logins: Option<Arc<Settings>>, guard: Guard) -> Arc<Self> {
+        Arc::new(Source {
+            server: running.server.clone(),
+            loopback: running.loopback.clone(),
+            logins,
+            guard,
+            live: tokio::sync::Mutex::default(),
+            answers: Semaphore::new(ANSWERS_MAX),
+            node_reports: Arc::new(Semaphore::new(ANSWERS_MAX)),
+        })
+    }
+
     async fn answer(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");

@@ -15,12 +15,14 @@ pub(crate) mod daemon;
 mod directory;
 pub(crate) mod file;
 mod http;
+pub(crate) mod image;
 mod layout;
 mod lifecycle;
 mod member;
 mod membership;
 mod memory;
 mod options;
+mod ownership;
 mod plan;
 mod readiness;
 mod reload;
@@ -53,7 +55,11 @@ pub(crate) fn run(options: &Options, reread: reload::Reread<'_>) -> Result<ExitC
     let signals = Signals::catch()?;
     let systemd = systemd::Systemd::start()?;
     let plan = Plan::new(options, &member::configure(options)?)?;
-    let members = start(options, &plan)?;
+    let directory = plan.snapshot_dir.as_ref().or(plan.data_dir.as_ref());
+    let members = start(options, &plan).map_err(|error| match directory {
+        Some(directory) => ownership::explain(error, directory.as_ref()),
+        None => error,
+    })?;
     let _pid_file = file::PidFile::write();
     let servers: Vec<_> = members.iter().map(|member| member.server.clone()).collect();
     let is_well = lifecycle::run(&plan, members, signals, reread, &systemd);
@@ -87,6 +93,7 @@ fn start(options: &Options, plan: &Plan) -> Result<Vec<Running>> {
     if plan.preset.has_several_members() {
         http::offer_page(&mut members[0], plan.page);
     }
+    http::offer_health_socket(&mut members[0]);
     limit_clients(&members);
     Ok(members)
 }

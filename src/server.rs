@@ -39,7 +39,7 @@ pub use handle::LoopbackConnector;
 pub use input::Usage;
 pub(crate) use input::for_keeping;
 pub use listener::Listeners;
-pub(crate) use listener::{bind_tcp, resolve};
+pub(crate) use listener::{bind_tcp, bind_unix, resolve};
 pub(crate) use metadata::retry_soon;
 pub(crate) use pending::{Pending, PendingLimits, Registration};
 pub use replies::{PartReply, Replies};

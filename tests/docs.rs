@@ -8,7 +8,14 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 /// Environment variables without a flag.
-const OTHER_VARIABLES: [&str; 2] = ["LARDER_HISTFILE", "LARDER_WRITE_README"];
+const OTHER_VARIABLES: [&str; 6] = [
+    "LARDER_DEFAULT_BIND",
+    "LARDER_DEFAULT_DIR",
+    "LARDER_DEFAULT_METRICS",
+    "LARDER_HEALTH_SOCKET",
+    "LARDER_HISTFILE",
+    "LARDER_WRITE_README",
+];
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))

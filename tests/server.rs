@@ -8,6 +8,7 @@ mod disks;
 mod failing_disks;
 mod failovers;
 mod files;
+mod image;
 mod lifecycle;
 mod machines;
 mod outages;

@@ -209,7 +209,7 @@ fn cluster() -> Command {
             Arg::new("node")
                 .value_name("NODE")
                 .required(true)
-                .help("Address of the node, or the beginning of its id in `status`"),
+                .help("Host or address of a machine; or the address of a node, or the beginning of its id in `status`"),
         )
         .arg(server())
         .arg(
@@ -245,8 +245,8 @@ fn cluster() -> Command {
     let stop = Command::new("stop")
         .about("Save the keys of all nodes, and stop all members")
         .after_help(
-            "Example:\n  larder cluster stop 10.0.0.3:6379\n\nAll nodes need a --snapshot-dir. If one cannot save, the \
-             cluster goes on. Start the members again in any order: the keys are back when all nodes are.\n\nExit \
+            "Example:\n  larder cluster stop 10.0.0.3:6379\n\nAll servers need a --dir, and separate nodes a --snapshot-dir. If a node cannot save, the \
+             cluster goes on. Start the members again in any order.\n\nExit \
              code:\n  0  all keys are saved, and the members have stopped\n  1  the cluster has not stopped, or only \
              by force; the output says why\n  2  the command line is wrong",
         )

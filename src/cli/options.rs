@@ -1,7 +1,7 @@
 //! Reads parsed arguments, and turns those of `server`, `up`, `node` and `coordinator` into the options of a process.
 
 use crate::config::DEFAULT_PORT;
-use crate::process::{Options, Preset};
+use crate::process::{Options, Preset, image};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
@@ -44,6 +44,7 @@ pub(super) fn of_process(command: &str, matches: &ArgMatches) -> Options {
         is_fixed: is_on("fixed"),
         is_authority: is_on("authority"),
         is_unix_only: false,
+        default_metrics: image::metrics(),
         flags: flags.collect(),
     }
 }

@@ -2,6 +2,7 @@
 //! those that a command ignores get a warning.
 
 use super::options::{has_address_flags, is_given};
+use crate::process::image;
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Id};
@@ -15,8 +16,12 @@ pub(super) const PORT: &str = "server-port";
 pub(super) const DIRECTIVE: &str = "directive";
 
 const PREFIX: &str = "LARDER_";
-/// Variables without a flag: the client's history file, and those of the project's tests and benchmarks.
-const OTHERS: [&str; 16] = [
+/// Variables without a flag: those of the image, the client's history file, and those of the project's tests and benchmarks.
+const OTHERS: [&str; 20] = [
+    image::BIND,
+    image::DIR,
+    image::METRICS,
+    image::HEALTH_SOCKET,
     "LARDER_GROUP_COUNT",
     "LARDER_GROUP_SEED",
     "LARDER_HISTFILE",

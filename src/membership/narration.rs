@@ -25,7 +25,7 @@ impl LossLog {
                 table.slots.iter().filter(|(_, slot)| slot.since >= *epoch || slot.owner.is_none());
             runs.for_each(|(run, _)| affected.insert(run));
             let ranges = affected.ranges();
-            tracing::info!(node = %id, address, slots, epoch, ranges, "a node is lost: its slots go to others, empty");
+            tracing::warn!(node = %id, address, slots, epoch, ranges, "a node is lost: its slots go to others, empty");
         }
         if table.epoch > self.epoch {
             self.note_restarts(table);

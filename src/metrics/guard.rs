@@ -4,6 +4,7 @@
 //! server (DNS rebinding). The browser then sends that name as the Host, so unknown names are refused.
 
 use super::{page, scrape};
+use crate::config::Setting;
 use crate::server::Server;
 use crate::state::User;
 use hyper::header::{AUTHORIZATION, HOST};
@@ -53,6 +54,7 @@ impl Guard {
     ) -> Result<(), Refusal> {
         let path = request.uri().path();
         let shows_names = path == page::DATA
+            || path == "/stats.json" && server.config.is_yes(Setting::ProtectStatsJson)
             || (self.covers_reports && matches!(path, "/metrics" | scrape::SERVER | "/stats.json"));
         if !shows_names && page::file(request).is_none() {
             return Ok(());

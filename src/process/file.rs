@@ -80,10 +80,13 @@ impl Loaded {
 /// Makes it the file of this process, before the log starts. Returns the flags.
 pub(crate) fn adopt(location: Location, loaded: Loaded) -> Result<Options> {
     let dir = loaded.content.value("dir");
+    let explain = |error| super::ownership::explain(error, &location.base.join(dir));
     if loaded.options.preset == Preset::Server && !dir.is_empty() {
-        create_directory(dir.as_ref(), 0o700).with_context(|| format!("cannot create {dir}"))?;
+        create_directory(dir.as_ref(), 0o700)
+            .with_context(|| format!("cannot create {dir}"))
+            .map_err(explain)?;
     }
-    loaded.enter_directory()?;
+    loaded.enter_directory().map_err(explain)?;
     let saved = Mutex::new(Saved { values: loaded.values()?, users: loaded.users()? });
     logging::write_to(loaded.content.value("logfile"));
     let (is_of_node, unsaved) = (loaded.options.preset == Preset::Node, Mutex::default());

@@ -1,9 +1,10 @@
 //! Opens the HTTP port of a member: that of `--metrics`, or the one that `server` and `up` have by default.
 
-use super::plan::{ANY_PORT, NO_METRICS};
+use super::image;
+use super::plan::{ANY_PORT, Member, NO_METRICS, Plan};
 use crate::config::{Config, Setting};
 use crate::logging::{detail, say};
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, health_socket};
 use crate::net::reachable;
 use crate::server::Running;
 use anyhow::{Result, anyhow, bail};
@@ -26,12 +27,19 @@ pub(super) fn serve_metrics(metrics: Option<Metrics>, running: &mut Running) -> 
 /// Binds the address that a member has for `--metrics`. An optional port that is taken is left out.
 pub(super) fn bind_metrics(
     config: &Config,
-    addr: Option<&str>,
-    is_optional: bool,
+    plan: &Plan,
+    member: &Member,
 ) -> Result<Option<Metrics>> {
-    let metrics = match addr.map(Metrics::bind) {
+    let is_default = config.text_of(Setting::Metrics).is_empty();
+    let metrics = match member.metrics.as_deref().map(Metrics::bind) {
         None => return Ok(None),
-        Some(Err(_)) if is_optional => return Ok(None),
+        Some(Err(_)) if member.number > 0 && (is_default || plan.has_optional_ports) => {
+            return Ok(None);
+        }
+        Some(Err(error)) if is_default => {
+            tracing::warn!("Prometheus cannot scrape this server: {error:#}");
+            return Ok(None);
+        }
         Some(bound) => bound?,
     };
     config
@@ -55,6 +63,15 @@ pub(super) fn offer_page(coordinator: &mut Running, default: Option<&str>) {
     match addr {
         Ok(addr) => say(&format!("Live page: {scheme}://{}/", reachable(&addr))),
         Err(error) => say(&format!("No live page: {error:#}")),
+    }
+}
+
+/// Serves the health check of the container image. No failure stops the start.
+pub(super) fn offer_health_socket(running: &mut Running) {
+    if let Some(path) = image::value(image::HEALTH_SOCKET)
+        && let Err(error) = health_socket::serve(&path, running)
+    {
+        tracing::warn!("{}: {error:#}", image::HEALTH_SOCKET);
     }
 }
 

@@ -193,8 +193,7 @@ impl<'a> Starter<'a> {
         store: Option<Arc<Store>>,
     ) -> Result<Bound> {
         let listeners = self.listen(member, &config)?;
-        let is_optional = member.number > 0 && self.plan.has_optional_ports;
-        let metrics = bind_metrics(&config, member.metrics.as_deref(), is_optional)?;
+        let metrics = bind_metrics(&config, self.plan, member)?;
         config.set_number_of(Setting::Port, listeners.plain_port().into());
         config.set(Setting::Bind.param(), &listeners.hosts()).map_err(Error::msg)?;
         let workers = config.number_of(Setting::Workers) as usize;

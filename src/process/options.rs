@@ -39,6 +39,8 @@ pub(crate) struct Options {
     pub(crate) is_authority: bool,
     /// `port 0` turns TCP off, instead of picking a free port.
     pub(crate) is_unix_only: bool,
+    /// The address for metrics if no parameter names one.
+    pub(crate) default_metrics: Option<String>,
     /// The parameters and other textual flags that have a value, by name. Several values are separated by spaces.
     pub(crate) flags: BTreeMap<String, String>,
 }

@@ -287,7 +287,9 @@ impl Member {
         let is_standby = number > options.nodes;
         let is_node = number > 0 || options.preset == Preset::Node;
         let step = if options.preset == Preset::Server { STEP } else { 1 };
-        let metrics = given(config, Setting::Metrics).filter(|addr| addr != NO_METRICS);
+        let metrics = given(config, Setting::Metrics)
+            .or(options.default_metrics.clone())
+            .filter(|addr| addr != NO_METRICS);
         Ok(Member {
             role: if is_node { Role::Node } else { Role::Coordinator },
             number,

@@ -169,7 +169,8 @@ fn listen(addr: SocketAddr, backlog: i32) -> std::io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-fn bind_unix(path: &str, permissions: &str) -> Result<UnixListener> {
+/// Listens on a Unix socket. `permissions` is an octal number, or empty for those of the umask.
+pub(crate) fn bind_unix(path: &str, permissions: &str) -> Result<UnixListener> {
     let mode = match permissions {
         "" | "0" => None,
         octal => Some(u32::from_str_radix(octal, 8).map_err(|_| {

@@ -152,7 +152,7 @@ fn a_dead_node_needs_not_leave() {
     let said = refused(&["cluster", "leave", &id, &addr]);
     assert!(said.contains("down"), "{said}");
     let authority = cluster.authority();
-    authority.wait_logged(&["INFO", "a node is lost", &id]);
+    authority.wait_logged(&["WARN", "a node is lost", &id]);
 }
 
 #[test]

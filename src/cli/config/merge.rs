@@ -8,7 +8,7 @@ use crate::config::file::{COMMAND_LINE, Location};
 use crate::config::find;
 use crate::dump::aof::RedisFiles;
 use crate::persistence;
-use crate::process::{Options, file::Loaded};
+use crate::process::{Options, file::Loaded, image};
 use anyhow::{Result, bail};
 use clap::builder::Resettable;
 use clap::parser::ValueSource;
@@ -34,6 +34,7 @@ pub(super) fn merge(
     let given = given.map(|given| explicit(role, given, &file, &location.base)).unwrap_or_default();
     let is_brief = role.get_name() == "server" && !location.has_file();
     let mut merger = Merger { role, given, file, is_brief };
+    merger.add_image_defaults();
     merger.exclude()?;
     merger.check()?;
     merger.choose_snapshots(&location.base);
@@ -95,6 +96,16 @@ impl Merger<'_> {
         match self.file.places.get(name).filter(|_| !self.file.content.value(name).is_empty()) {
             Some(place) => bail!("{place}: {name}: {reason}"),
             None => Ok(()),
+        }
+    }
+
+    /// Treats the defaults of the container image like directives before the first line of the file.
+    fn add_image_defaults(&mut self) {
+        for (name, variable) in [("bind", image::BIND), ("dir", image::DIR)] {
+            if let Some(value) = image::value(variable).filter(|_| self.role.get_name() == "server")
+            {
+                self.file.content.values.entry(name.to_owned()).or_insert(value);
+            }
         }
     }
 
