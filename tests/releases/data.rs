@@ -3,7 +3,7 @@
 use super::recorded;
 use crate::cluster::harness::{AGREE, overview, wait_settled};
 use crate::tools::run;
-use crate::util::{Server, larder, ok, wait_for};
+use crate::util::{Server, free_port, larder, ok, wait_for};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -88,34 +88,90 @@ fn a_group_of_three_of_6f48ed63() {
     goes_on("6f48ed63/group");
 }
 
+fn texts(list: &Json) -> Vec<String> {
+    serde_json::from_value(list.clone()).unwrap()
+}
+
+/// Starts processes. Returns them with the address of the first.
+fn start_all(dir: &TempDir, lines: &[String]) -> (Vec<Server>, String) {
+    let words = Vec::from_iter(lines[0].split(' '));
+    if let ["server", "--bind", host, "--port", port, ..] = words[..] {
+        // No server is ready before all have started.
+        let servers = lines.iter().map(|line| Server::launch(&mut member(dir, line)).0);
+        return (servers.collect(), format!("{host}:{port}"));
+    }
+    let servers = Vec::from_iter(lines.iter().map(|line| Server::spawn_command(member(dir, line))));
+    let addr = servers[0].addr.clone();
+    (servers, addr)
+}
+
+fn ask(addr: &str, words: &[String]) -> String {
+    run(Command::new("redis-cli").args(["-u", &format!("redis://{addr}")]).args(words), b"").out
+}
+
+fn assert_replies(addr: &str, record: &Json) {
+    let replies = record["replies"].as_array().unwrap();
+    assert!(replies.len() > 20);
+    for pair in replies {
+        let (words, expected, began) = (texts(&pair[0]), &pair[1], Instant::now());
+        let mut reply = ask(addr, &words);
+        // A cluster needs a moment to serve, and to list its functions.
+        while reply != *expected && began.elapsed() < AGREE {
+            reply = ask(addr, &words);
+        }
+        assert_eq!(reply, *expected, "{words:?}");
+    }
+}
+
 /// Starts servers from their recorded files, then again from what this build has written. They must reply as before.
 fn replies_the_same(servers: &str) {
     let dir = copy_of(servers);
     let record = read(&dir.path().join("stored.json"));
-    let texts = |list: &Json| -> Vec<String> { serde_json::from_value(list.clone()).unwrap() };
+    let stop = texts(&record["stop"]);
     for _ in 0..2 {
-        let start = |line: &String| Server::spawn_command(member(&dir, line));
-        let mut servers = Vec::from_iter(texts(&record["members"]).iter().map(start));
-        let ask = |words: &[String]| {
-            let mut command = Command::new("redis-cli");
-            command.args(["-h", &servers[0].host, "-p", &servers[0].port.to_string()]);
-            run(command.args(words), b"").out
-        };
-        let replies = record["replies"].as_array().unwrap();
-        assert!(replies.len() > 20);
-        for pair in replies {
-            let (words, expected, began) = (texts(&pair[0]), &pair[1], Instant::now());
-            let mut reply = ask(&words);
-            // A cluster needs a moment to serve, and to list its functions.
-            while reply != *expected && began.elapsed() < AGREE {
-                reply = ask(&words);
-            }
-            assert_eq!(reply, *expected, "{words:?}");
+        let (mut servers, addr) = start_all(&dir, &texts(&record["members"]));
+        assert_replies(&addr, &record);
+        if stop.last().unwrap() == "KILL" {
+            servers.iter_mut().for_each(Server::kill);
+            continue;
         }
-        ask(&texts(&record["stop"]));
+        ask(&addr, &stop);
         for server in &mut servers {
             assert!(server.wait_exit(AGREE).success(), "{}", server.stderr());
         }
+    }
+}
+
+#[test]
+fn a_server_with_a_snapshot_of_e5724694() {
+    replies_the_same("e5724694/server-stopped");
+}
+
+#[test]
+fn a_killed_server_with_a_log_of_e5724694() {
+    replies_the_same("e5724694/server-killed");
+}
+
+#[test]
+fn three_servers_with_snapshots_of_e5724694() {
+    replies_the_same("e5724694/three-stopped");
+}
+
+#[test]
+fn three_killed_servers_with_logs_of_e5724694() {
+    replies_the_same("e5724694/three-killed");
+}
+
+#[test]
+fn the_backups_of_e5724694() {
+    for source in ["e5724694/server-killed", "e5724694/three-killed"] {
+        let (dir, port) = (copy_of(source), free_port());
+        let line = format!("server --bind 127.0.0.1 --port {port} --requirepass secret");
+        let (_server, addr) = start_all(&dir, &[line]);
+        let ping = ["-a", "secret", "PING"].map(str::to_owned);
+        wait_for("the server", AGREE, || ask(&addr, &ping) == "PONG\n");
+        run(&mut member(&dir, &format!("restore cache.backup {addr} -a secret")), b"").ok();
+        assert_replies(&addr, &read(&dir.path().join("stored.json")));
     }
 }
 

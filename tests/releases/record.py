@@ -4,6 +4,7 @@
 record.py names PROGRAM              prints the names that programs may rely on
 record.py data PROGRAM DIR NET N     lets a node and N coordinators at NET.1, NET.2, ... write DIR
 record.py stored PROGRAM DIR NET     lets nodes, `up` and a cluster store keys, users and settings below DIR
+record.py servers PROGRAM DIR NET    does the same with `larder server`, alone and as three, and takes a backup
 """
 
 import contextlib
@@ -81,13 +82,13 @@ def wait_for(condition):
 
 
 @contextlib.contextmanager
-def server(program, line, folder):
+def server(program, line, folder, waits=True):
     """Runs a server. Yields the addresses that it prints, by the first word of their line, and its `process`."""
     words = [program, *line.split()]
     with subprocess.Popen(words, cwd=folder, env=ENVIRONMENT, stdout=subprocess.PIPE, text=True) as process:
         try:
             addresses = {"process": process}
-            for printed in process.stdout:
+            for printed in process.stdout if waits else []:
                 if printed.startswith("Ready"):
                     break
                 if address := re.search(r"127[.\d]+:\d+", printed):
@@ -163,6 +164,11 @@ def names(program):
             ("a coordinator", "coordinator", first),
         ]:
             found.update(served(program, name, addresses[role], addresses["metrics"]))
+        host = f"127.231.{os.getpid() % 256}.1"
+        stack.enter_context(server(program, f"server --bind {host} --port 7351 --metrics {host}:7352 --dir own {NODE}", folder))
+        found.update(served(program, "a server", f"{host}:7351", f"{host}:7352"))
+        status = json.loads(run(program, "cluster", "status", f"{host}:7351", "--json"))
+        found.update(("status of a server", path) for path in paths(status))
     for kind in sorted({kind for kind, _ in found}):
         print(f"{kind}:", *sorted(name for of, name in found if of == kind))
 
@@ -197,15 +203,19 @@ def data(program, folder, net, count):
 
 
 def store(program, folder, lines, files, last, reads):
-    """Lets servers write their files. Records what the first one replies, and stops them with the last request."""
+    """Lets servers write their files. Records what the first one replies, and stops them with the last request, or KILL."""
     folder.mkdir(parents=True)
     for name, text in files.items():
         (folder / name).write_text(text)
     if len(lines) > 1:
         run(program, "cluster", "keygen", folder / "key")
     with contextlib.ExitStack() as stack:
-        servers = [stack.enter_context(server(program, line, folder)) for line in lines]
-        host, port = (servers[0].get("coordinator") or servers[0]["node"]).split(":")
+        machine = re.match(r"server --bind (\S+) --port (\d+)", lines[0])
+        servers = [stack.enter_context(server(program, line, folder, waits=not machine)) for line in lines]
+        # No server is ready before all have started.
+        for one in servers if machine else []:
+            next(printed for printed in one["process"].stdout if printed.startswith("Ready"))
+        host, port = machine.groups() if machine else (servers[0].get("coordinator") or servers[0]["node"]).split(":")
 
         def words(line):
             return [word.replace("NEWLINE", "\n") for word in shlex.split(line)]
@@ -214,7 +224,9 @@ def store(program, folder, lines, files, last, reads):
             return run("redis-cli", "-h", host, "-p", port, *words(line))
 
         if len(lines) > 1:
-            wait_for(lambda: send(f"{ADMIN} LARDER CLUSTER").count('"in-sync"') == 2)
+            wait_for(lambda: send(f"{ADMIN} LARDER CLUSTER").count('"in-sync"') == (3 if machine else 2))
+        if machine:
+            run(program, "cluster", "rebalance", f"{host}:{port}", "--nodes", str(len(lines)), "-a", "secret")
         for line in [*WRITES.strip().splitlines(), *last[:-1]]:
             reply = send(f"{ADMIN} {line}")
             assert not re.match(r"ERR|TRYAGAIN|CLUSTERDOWN", reply), (line, reply)
@@ -223,6 +235,9 @@ def store(program, folder, lines, files, last, reads):
         stop = f"{ADMIN} {last[-1]}"
         record = {"members": lines, "replies": [[words(line), send(line)] for line in asked], "stop": words(stop)}
         (folder / "stored.json").write_text(json.dumps(record) + "\n")
+        if last[-1] == "KILL":
+            run(program, "backup", folder / "cache.backup", f"{host}:{port}", "-a", "secret")
+            return
         send(stop)
         assert all(one["process"].wait(60) == 0 for one in servers)
 
@@ -249,7 +264,22 @@ def stored(program, folder, net):
     store(program, folder / "parked", lines, {}, ["LARDER STOP"], reads)
 
 
+def machines(program, folder, net):
+    for name, numbers, flags, last in [
+        ("server-stopped", [1], "", ["SHUTDOWN"]),
+        ("server-killed", [2], "--appendonly yes --appendfsync always", ["KILL"]),
+        ("three-stopped", [3, 4, 5], "", ["LARDER STOP"]),
+        ("three-killed", [6, 7, 8], "--appendonly yes --appendfsync always", ["KILL"]),
+    ]:
+        if len(numbers) > 1:
+            flags += " --replicas 1 --cluster-key-file key --join " + ",".join(f"{net}.{number}" for number in numbers)
+        flags = f"{NODE} --requirepass secret --metrics no {flags.strip()}".strip()
+        lines = [f"server --bind {net}.{number} --port 7351 --dir {number} {flags}" for number in numbers]
+        store(program, Path(folder) / name, lines, {}, last, [])
+
+
 if __name__ == "__main__":
     if len(sys.argv) < 3:
         sys.exit(__doc__)
-    {"names": names, "data": data, "stored": stored}[sys.argv[1]](os.path.abspath(sys.argv[2]), *sys.argv[3:])
+    modes = {"names": names, "data": data, "stored": stored, "servers": machines}
+    modes[sys.argv[1]](os.path.abspath(sys.argv[2]), *sys.argv[3:])

@@ -24,6 +24,8 @@ enum Event {
     Stop,
     Kill,
     Backup,
+    RollingRestart,
+    RollOthers,
     StopAll,
     KillAll,
 }
@@ -64,6 +66,14 @@ impl Soak {
         self.last_a_while();
         let starting = Vec::from_iter(machines.iter().map(|&at| (at, self.launch(at))));
         starting.into_iter().for_each(|(at, server)| self.servers[at] = server.ready());
+    }
+
+    /// Restarts servers one by one, as docs/upgrade.md says.
+    fn roll(&mut self, machines: &[usize]) {
+        for &at in machines {
+            self.restart(&[at], "TERM");
+            self.site.run(&format!("cluster rebalance {} --nodes 3", self.site.addr(at + 1))).ok();
+        }
     }
 
     /// With `everysec`, a kill may lose the last writes of a node whose standby is not in sync at that moment.
@@ -116,6 +126,8 @@ impl Soak {
             Event::CutAll => self.cut(|_, _| true),
             Event::Stop => self.restart(&[other], "TERM"),
             Event::Kill => self.kill(&[other], clients),
+            Event::RollingRestart => self.roll(&[0, 1, 2]),
+            Event::RollOthers => self.roll(&[1, 2]),
             Event::StopAll => self.restart(&[0, 1, 2], "TERM"),
             Event::KillAll => self.kill(&[0, 1, 2], clients),
             Event::Backup => {
@@ -151,16 +163,17 @@ fn nothing_is_lost_and_nothing_grows() {
     let seed = from_environment("LARDER_HISTORY_SEED", 1);
     let length = Duration::from_secs(from_environment("LARDER_SOAK_SECONDS", 1800));
     let mut soak = Soak::start(seed);
+    assert_eq!(soak.servers[0].conn().cmd(clients::INDEX), ok());
     let clients = Clients::start(&soak.sides, seed);
     wait_for("the cache is full", 5 * LIMIT, || {
         sleep(Duration::from_millis(200));
         soak.info("evicted_keys") > 0
     });
     let (began, mut levels) = (Instant::now(), Levels::default());
-    let mut next = vec![Backup, KillAll, StopAll];
+    let mut next = vec![Backup, KillAll, StopAll, RollingRestart];
     while began.elapsed() < length {
         if next.is_empty() {
-            next = vec![Pause, CutMachine, CutWire, CutAll, Stop, Kill, Backup];
+            next = vec![Pause, CutMachine, CutWire, CutAll, Stop, Kill, Backup, RollOthers];
             soak.random.shuffle(&mut next);
         }
         let event = next.pop().unwrap();

@@ -211,3 +211,52 @@ fn a_plain_cache_counts_what_its_handover_evicts() {
         [&first, &second].iter().all(|it| it.stderr().contains("keys were evicted"))
     });
 }
+
+/// The writes change values in place, so they give no excuse for an eviction either.
+#[test]
+#[ignore = "needs the latest release: .ci/long upgrade"]
+fn the_latest_release_is_replaced_with_a_full_cache() {
+    for flags in [WITH_BOTH, WITH_STANDBYS] {
+        let mut site = Site::new();
+        let latest = std::env::var("LARDER_TEST_LATEST").expect("the path of that release");
+        let this = std::mem::replace(&mut site.program, latest.clone());
+        let mut servers = site.three(flags);
+        let keys = fill(&servers[0]);
+        let names = servers[0].conn().cmd("KEYS *");
+        let names = Vec::from_iter(names.items().iter().map(Value::text));
+        // Until the feature level is raised, a server may also go back.
+        for (at, program) in [(0, &this), (1, &this), (2, &this), (0, &latest), (0, &this)] {
+            site.program.clone_from(program);
+            let stop = crate::cluster::load::Stop::default();
+            let (is_stopped, names) = (stop.flag(), names.clone());
+            let mut conn = servers[(at + 1) % 3].conn();
+            let writer = std::thread::spawn(move || {
+                let mut written = std::collections::BTreeMap::new();
+                let writes = names.iter().cycle().zip(10_000_000..);
+                for (name, stamp) in writes.take_while(|_| !is_stopped.load(Relaxed)) {
+                    match conn.cmd(&format!("SETRANGE {name} 0 {stamp}")) {
+                        Value::Int(10_000) => written.insert(name.clone(), stamp),
+                        // The latest release does not hide an election from its clients.
+                        Value::Error(_) => written.remove(name),
+                        reply => panic!("{name} was lost: {reply:?}"),
+                    };
+                }
+                written
+            });
+            assert!(servers[at].terminate().success(), "{}", servers[at].stderr());
+            servers[at] = site.machine(at + 1, flags).ready();
+            site.program.clone_from(&this);
+            site.run(&format!("cluster rebalance {} --nodes 3", site.addr(at + 1))).ok();
+            drop(stop);
+            let (written, mut conn) = (writer.join().unwrap(), servers[at].conn());
+            assert!(written.len() > 20);
+            for (name, stamp) in written {
+                assert_eq!(conn.cmd(&format!("GETRANGE {name} 0 7")).text(), stamp.to_string());
+            }
+            assert_size(&servers, keys);
+        }
+        site.run(&format!("cluster upgrade {}", site.addr(1))).ok();
+        site.wait_even(&[1, 2, 3]);
+        assert_size(&servers, keys);
+    }
+}

@@ -1,4 +1,4 @@
-//! Clients at each machine: a skewed cache, transfers and a job queue. Each checks every reply as it comes.
+//! Clients at each machine: a skewed cache, transfers, a job queue and indexed documents. Each checks every reply as it comes.
 
 use crate::cluster::load::Stop;
 use crate::cluster::partition::{Side, enter};
@@ -15,8 +15,12 @@ const RECORDS: usize = 600_000;
 /// One record in so many has no TTL, and must never be missing.
 const KEPT_EVERY: usize = 50;
 const ACCOUNTS: usize = 40;
+/// The documents of each machine that have no TTL. Others come and go.
+const DOCUMENTS: u64 = 100;
+pub const INDEX: &str = "FT.CREATE documents ON JSON PREFIX 1 document: SCHEMA $.machine AS machine TAG \
+    $.version AS version NUMERIC $.text AS text TEXT $.place AS place VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
 /// The errors that the manual names for faults.
-const EXPECTED: [&str; 3] = ["CLUSTERDOWN", "TRYAGAIN", "may or may not have run"];
+const EXPECTED: [&str; 4] = ["LOADING", "CLUSTERDOWN", "TRYAGAIN", "may or may not have run"];
 
 /// Adds a producer's next job, unless an attempt without a reply has done that.
 const PRODUCE: &str = "local last = tonumber(redis.call('hget', KEYS[1], ARGV[1]) or 0) \
@@ -35,6 +39,7 @@ pub struct Acknowledged {
     versions: Vec<AtomicU64>,
     transfers: [AtomicU64; 3],
     jobs: [AtomicU64; 3],
+    documents: [AtomicU64; 3],
 }
 
 /// Returns some 700 bytes that compress to a third.
@@ -77,6 +82,12 @@ fn audit_jobs() -> String {
     format!("EVAL \"{AUDIT}\" 1 jobs:last")
 }
 
+/// Returns a query for the documents of a machine that are current once this version is written.
+fn find_documents(machine: usize, version: u64) -> String {
+    let oldest = version.saturating_sub(DOCUMENTS) + 1;
+    format!("FT.SEARCH documents \"@machine:{{m{machine}}} @version:[{oldest} +inf]\" LIMIT 0 0")
+}
+
 impl Acknowledged {
     /// Checks that a server has all of this, and no part of a transfer or job.
     pub fn check(&self, conn: &mut Conn) {
@@ -95,6 +106,9 @@ impl Acknowledged {
                     .map(|line| number_in(&conn.cmd(&line)) as u64);
             assert!(transfers >= self.transfers[machine].load(SeqCst), "transfers are lost");
             assert!(jobs >= self.jobs[machine].load(SeqCst), "jobs are lost");
+            let version = self.documents[machine].load(SeqCst);
+            let found = conn.cmd(&find_documents(machine, version)).items()[0].int() as u64;
+            assert!(found >= version.min(DOCUMENTS), "documents are lost");
         }
     }
 }
@@ -227,6 +241,33 @@ impl Client {
         }
     }
 
+    /// Gives its documents the next version in turn, and adds one that may be evicted. The index must show each version.
+    fn index(&mut self) {
+        let (machine, mut version) = (self.machine, 1);
+        while self.goes_on() {
+            let key = format!("document:{machine}:{}", version % DOCUMENTS);
+            let document = |tag: &str| {
+                let fields = serde_json::json!({"machine": tag, "version": version, "text": format!("word{version}"), "place": [version, 1]});
+                format!("$ '{fields}'")
+            };
+            let write = match version > DOCUMENTS && self.random.bool() {
+                true => format!("JSON.SET {key} $.version {version}"),
+                false => format!("JSON.SET {key} {}", document(&format!("m{machine}"))),
+            };
+            let Some(reply) = self.ask_last(&[write]) else { continue };
+            assert_eq!(reply, ok());
+            self.shared.acknowledged.documents[machine].store(version, SeqCst);
+            if let Some(found) = self.ask_last(&[find_documents(machine, version)]) {
+                assert_eq!(found.items()[0].int() as u64, version.min(DOCUMENTS), "at {version}");
+            }
+            let cached = format!("{key}:{version}");
+            let set = format!("JSON.SET {cached} {}", document("cached"));
+            self.ask(&["MULTI".into(), set, format!("EXPIRE {cached} 3600"), "EXEC".into()]);
+            version += 1;
+            sleep(Duration::from_millis(20));
+        }
+    }
+
     fn consume(&mut self) {
         let active = format!("jobs:{}", self.machine);
         while self.goes_on() {
@@ -245,13 +286,19 @@ pub struct Clients {
 impl Clients {
     pub fn start(sides: &[Side; 3], seed: u64) -> Clients {
         let versions = (0..RECORDS).map(|_| AtomicU64::new(0)).collect();
-        let acknowledged =
-            Acknowledged { versions, transfers: Default::default(), jobs: Default::default() };
+        let acknowledged = Acknowledged {
+            versions,
+            transfers: Default::default(),
+            jobs: Default::default(),
+            documents: Default::default(),
+        };
         let shared = Arc::new(Shared { acknowledged, replies: Mutex::default() });
         let (stop, mut random) = (Stop::default(), fastrand::Rng::with_seed(seed));
         let mut threads = Vec::new();
         for (machine, side) in sides.iter().enumerate() {
-            for job in [Client::cache, Client::transfer, Client::produce, Client::consume] {
+            for job in
+                [Client::cache, Client::transfer, Client::produce, Client::consume, Client::index]
+            {
                 let (door, rounds) = (side.door(), Arc::<AtomicU64>::default());
                 let mut client = Client {
                     machine,
@@ -289,10 +336,11 @@ impl Clients {
     }
 
     pub fn acknowledged(&self) -> Acknowledged {
-        let Acknowledged { versions, transfers, jobs } = &self.shared.acknowledged;
+        let Acknowledged { versions, transfers, jobs, documents } = &self.shared.acknowledged;
         let copy = |it: &AtomicU64| AtomicU64::new(it.load(SeqCst));
-        let [transfers, jobs] = [transfers, jobs].map(|all| all.each_ref().map(copy));
-        Acknowledged { versions: versions.iter().map(copy).collect(), transfers, jobs }
+        let [transfers, jobs, documents] =
+            [transfers, jobs, documents].map(|all| all.each_ref().map(copy));
+        Acknowledged { versions: versions.iter().map(copy).collect(), transfers, jobs, documents }
     }
 
     pub fn stop(mut self) -> Acknowledged {
