@@ -32,11 +32,13 @@ run_steps() {
     return "$code"
 }
 
-# need_tool NAME VERSION: puts it into PATH. Building takes minutes, so conda-forge's build is preferred.
+# need_tool NAME VERSION [COMMAND...]: puts it into PATH. Building takes minutes, so conda-forge's build is preferred.
+# COMMAND prints the version, if `NAME --version` does not.
 need_tool() {
-    local home=$PWD/target/tools/$1-$2
+    local home=$PWD/target/tools/$1-$2 ask=("${@:3}")
+    [ $# -gt 2 ] || ask=("$1" --version)
     PATH=$home/bin:$PATH
-    [[ $("$1" --version 2>/dev/null) != *"$2"* ]] || return 0
+    [[ $("${ask[@]}" 2>/dev/null) != *"$2"* ]] || return 0
     if [[ ! $1 =~ ^cargo-(fuzz|semver-checks)$ ]] && command -v micromamba >/dev/null; then
         micromamba create -q -y -p "$home" -c conda-forge "$1=$2"
     elif [[ $1 == cargo-* ]]; then

@@ -1,5 +1,18 @@
-# Three servers: of three machines, any one may fail. docs/deploy.md says how to make the image and the Secret "larder".
-# For clients: the servers that serve.
+# Made by deploy/render from the chart. docs/kubernetes.md says how to make the image and the Secret "larder".
+---
+# Source: larder/templates/servers.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: larder
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: larder}
+
+---
+# Source: larder/templates/services.yaml
+# For clients: the servers that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +22,8 @@ spec:
   ports:
     - {name: redis, port: 6379}
 ---
-# A name for each server. They must find each other before any of them is ready.
+# Source: larder/templates/services.yaml
+# A name for each server. The servers must find each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -21,7 +35,9 @@ spec:
   ports:
     - {name: redis, port: 6379}
     - {name: metrics, port: 9121}
+
 ---
+# Source: larder/templates/servers.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -29,22 +45,23 @@ metadata:
 spec:
   replicas: 3
   serviceName: larder-members
-  # None is ready without the others.
+  # No server of a cluster is ready without the others.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
     matchLabels: {app: larder}
   template:
     metadata:
-      labels: {app: larder}
+      labels:
+        app: larder
       annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9121"
         prometheus.io/path: /metrics/server
+        prometheus.io/port: "9121"
+        prometheus.io/scrape: "true"
     spec:
       # A server hands its slots to the others first, or saves its keys if all stop.
       terminationGracePeriodSeconds: 3600
-      # Their variables would begin like those of Larder.
+      # The variables of Services would begin with LARDER_, like the variables of parameters.
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -60,21 +77,27 @@ spec:
             matchLabels: {app: larder}
       containers:
         - name: larder
-          image: larder
+          image: "larder"
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           args:
             - --join=larder-0.larder-members,larder-1.larder-members,larder-2.larder-members
             - --replicas=1
-            - --appendonly=yes
             - --cluster-key-file=/etc/larder/larder.key
             - --requirepass-file=/etc/larder/client.pass
-            - --log-format=json
+            - --metrics=0.0.0.0:9121
+            - "--appendonly=yes"
+            - "--log-format=json"
+            - "--protect-stats-json=yes"
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            # An owner gets a standby on another machine.
+            # Each machine is a zone, so a primary gets a standby on another machine.
             - name: LARDER_ZONE
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: LARDER_CLUSTER_ANNOUNCE
@@ -86,39 +109,33 @@ spec:
             httpGet: {path: /healthz, port: 9121}
             periodSeconds: 2
             timeoutSeconds: 8
+          # A server verifies its files before it opens any port, which takes long if they are large.
+          startupProbe:
+            httpGet: {path: /, port: 9121}
+            periodSeconds: 2
+            failureThreshold: 1800
           # Not /healthz: a server that waits for others must not be restarted.
           livenessProbe:
             httpGet: {path: /, port: 9121}
             timeoutSeconds: 8
             failureThreshold: 6
-          # The limit sets the default maxmemory, too.
+          # The memory limit sets the default maxmemory, too.
           resources:
-            requests: {cpu: 500m, memory: 4Gi}
-            limits: {memory: 4Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            limits:
+              memory: 4Gi
+            requests:
+              cpu: 500m
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /etc/larder, readOnly: true}
       volumes:
         - name: secrets
-          secret: {secretName: larder, defaultMode: 0440}
+          secret: {secretName: "larder", defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data
+      # A volume needs three times the memory limit.
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          # At least 8 times maxmemory, which is 30 % of the memory limit.
-          requests: {storage: 16Gi}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: larder
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: larder}
+          requests: {storage: "16Gi"}

@@ -1,4 +1,4 @@
-"""containers.py BINARY: runs what the Dockerfile, the Compose file and the Kubernetes manifests say, without an engine.
+"""containers.py BINARY: runs what the Dockerfile and the Compose file say, without an engine.
 
 Each container is a process with the file's command line, variables, user, mounts and health check, in a read-only root
 and a network namespace of its own. It gets a new address at each start. /etc/hosts stands in for DNS.
@@ -27,7 +27,7 @@ hosts, numbers = {"localhost": "127.0.0.1"}, itertools.count(2)
 
 def volume(name):
     path = WORK / "volumes" / name
-    path.mkdir(parents=True)
+    path.mkdir(parents=True, exist_ok=True)
     run("chown", IMAGE["USER"], path)
     return path
 
@@ -39,8 +39,10 @@ def publish_hosts():
 
 class Container:
     def __init__(self, names, command, variables, mounts, probes):
-        self.name, self.names, self.command, self.mounts, self.probes = names[0], names, command, mounts, probes
+        self.name, self.names, self.command, self.probes = names[0], names, command, probes
         self.variables = {"PATH": PATH} | dict(word.split("=") for word in IMAGE["ENV"].split()) | variables
+        self.mounts = mounts | {"/dev/shm": volume(f"shm-{next(numbers)}")}
+        self.tls = []
 
     def create(self):
         number = next(numbers)
@@ -68,7 +70,7 @@ class Container:
         for target, source in (system | self.mounts).items():
             make = "mkdir -p" if Path(source).is_dir() else "install -D /dev/null"
             script += f"{make} {root}{target}; mount --rbind {source} {root}{target}\n"
-        script += f"mount -o remount,ro {root}\n"
+        script += f"mkdir -p {root}{IMAGE['WORKDIR']}; mount -o remount,ro {root}\n"
         script += f'exec chroot --userspec={IMAGE["USER"]} {root} env -C {IMAGE["WORKDIR"]} "$@"'
         return ["ip", "netns", "exec", self.space, "sh", "-ec", script, "sh", *command]
 
@@ -94,7 +96,7 @@ class Container:
         self.process.wait()
 
     def ask(self, *words):
-        return run("redis-cli", "-e", "-h", self.name, "-a", "secret", *words)
+        return run("redis-cli", "-e", "-h", self.name, "-a", "secret", *self.tls, *words)
 
     def operate(self, *words):
         return self.execute("larder", "cluster", *words, "-a", "secret")
@@ -113,32 +115,6 @@ def compose():
         mounts = {target: volume(source) for source, target in (one.split(":") for one in service["volumes"])}
         mounts |= {f"/run/secrets/{one}": WORK / file["secrets"][one]["file"] for one in service["secrets"]}
         yield Container([name], ENTRYPOINT + shlex.split(service["command"]), {}, mounts, [HEALTH])
-
-
-def pod(name, spec, objects):
-    (container,) = spec["template"]["spec"]["containers"]
-    assert objects["Service", spec["serviceName"]]["spec"]["publishNotReadyAddresses"]
-    variables, fields = {}, {"metadata.name": name, "metadata.namespace": "cache"}
-    fields["spec.nodeName"] = f"machine-{name[-1]}"
-    for one in container["env"]:
-        value = one.get("value") or fields[one["valueFrom"]["fieldRef"]["fieldPath"]]
-        variables[one["name"]] = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], value)
-    sources = {claim["metadata"]["name"]: volume(f"claim-{name}") for claim in spec["volumeClaimTemplates"]}
-    sources |= {one["name"]: SECRETS for one in spec["template"]["spec"]["volumes"] if "secret" in one}
-    mounts = {one["mountPath"]: sources[one["name"]] for one in container["volumeMounts"]}
-    host = f"{name}.{spec['serviceName']}"
-    pages = (container[probe]["httpGet"] for probe in ("livenessProbe", "readinessProbe"))
-    probes = [["curl", "--fail-with-body", f"http://{host}:{page['port']}{page['path']}"] for page in pages]
-    command = container.get("command", ENTRYPOINT) + container.get("args", [])
-    return Container([f"{host}.cache.svc", host], command, variables, mounts, probes)
-
-
-def kubernetes():
-    documents = yaml.safe_load_all((DEPLOY / "kubernetes.yml").read_text())
-    objects = {(one["kind"], one["metadata"]["name"]): one for one in documents}
-    for (kind, name), one in objects.items():
-        if kind == "StatefulSet":
-            yield from (pod(f"{name}-{number}", one["spec"], objects) for number in range(one["spec"]["replicas"]))
 
 
 def check_image():
@@ -235,7 +211,7 @@ def check_cluster(title, servers):
         server.kill()
 
 
-def main():
+def main(*checks):
     binary = Path(sys.argv[1]).resolve()
     enter()
     run("install", binary, IMAGE["COPY"].split()[-1])
@@ -247,12 +223,12 @@ def main():
     (SECRETS / "larder.key").write_text(run("larder", "cluster", "keygen"))
     (SECRETS / "client.pass").write_text("secret\n")
     try:
-        check_image()
-        check_cluster("Compose", list(compose()))
-        check_cluster("Kubernetes", list(kubernetes()))
+        for check in checks:
+            check()
     except Exception:
         print(run("tail", "-n", "200", *WORK.glob("*.log")))
         raise
 
 
-main()
+if __name__ == "__main__":
+    main(check_image, lambda: check_cluster("Compose", list(compose())))

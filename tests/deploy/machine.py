@@ -18,16 +18,16 @@ def run(*words, **options):
     return done.stdout.strip()
 
 
-def eventually(check):
+def eventually(check, seconds=60, pause=0.2):
     """Repeats a function until its assertions hold."""
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + seconds
     while True:
         try:
             return check()
         except AssertionError:
             if time.monotonic() > deadline:
                 raise
-            time.sleep(0.2)
+            time.sleep(pause)
 
 
 def enter():

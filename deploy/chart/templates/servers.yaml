@@ -1,0 +1,148 @@
+{{- $name := include "larder.name" . }}
+{{- $servers := int .Values.servers }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+spec:
+  replicas: {{ $servers }}
+  serviceName: {{ $name }}-members
+  # No server of a cluster is ready without the others.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels: {app: {{ $name }}}
+  template:
+    metadata:
+      labels:
+        {{- merge (dict "app" $name) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+      {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "9121" "prometheus.io/path" "/metrics/server" }}
+      annotations:
+        {{- merge dict (.Values.podAnnotations | default dict) (ternary dict $scrape .Values.monitoring.podMonitor) | toYaml | nindent 8 }}
+    spec:
+      # A server hands its slots to the others first, or saves its keys if all stop.
+      terminationGracePeriodSeconds: 3600
+      {{- include "larder.pod" . | nindent 6 }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: {{ $name }}}
+      {{- if .Values.zones.enabled }}
+        - maxSkew: 1
+          topologyKey: {{ .Values.zones.label }}
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {app: {{ $name }}}
+      serviceAccountName: {{ $name }}
+      initContainers:
+        - name: zone
+          {{- include "larder.container" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - {{ .Files.Get "files/zone.sh" | replace "\r" "" | toYaml | indent 12 | trim }}
+          env:
+            - name: NODE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - {name: LABEL, value: {{ .Values.zones.label | quote }}}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: zone, mountPath: /run/zone}
+            - {name: api, mountPath: /run/api, readOnly: true}
+      {{- end }}
+      containers:
+        - name: larder
+          {{- include "larder.container" . | nindent 10 }}
+          args:
+            {{- if .Values.zones.enabled }}
+            - --config=/run/zone/zone.conf
+            {{- end }}
+            {{- if gt $servers 1 }}
+            {{- /* Only the first three, so that adding a fourth server restarts no other. */}}
+            - --join={{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}-members{{ end }}
+            - --replicas={{ ternary 1 0 .Values.standbys }}
+            {{- end }}
+            - --cluster-key-file=/etc/larder/larder.key
+            - --requirepass-file=/etc/larder/client.pass
+            - --metrics=0.0.0.0:9121
+            {{- if .Values.tls.secret }}
+            - --port=0
+            - --tls-port=6379
+            - --tls-cert-file=/etc/larder-tls/tls.crt
+            - --tls-key-file=/etc/larder-tls/tls.key
+            - --tls-ca-cert-file=/etc/larder-tls/ca.crt
+            - --tls-auth-clients={{ include "larder.value" .Values.tls.authClients }}
+            {{- end }}
+            {{- range $parameter, $value := .Values.settings }}
+            {{- /* Kubernetes turns $$ into $, and would expand $(NAME). */}}
+            - {{ printf "--%s=%s" $parameter (include "larder.value" $value) | replace "$" "$$" | quote }}
+            {{- end }}
+          env:
+            - name: POD
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            {{- if not .Values.zones.enabled }}
+            # Each machine is a zone, so a primary gets a standby on another machine.
+            - name: LARDER_ZONE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            {{- end }}
+            - name: LARDER_CLUSTER_ANNOUNCE
+              value: $(POD).{{ $name }}-members.$(NAMESPACE).svc
+          ports:
+            - {name: redis, containerPort: 6379}
+            - {name: metrics, containerPort: 9121}
+          readinessProbe:
+            httpGet: {path: /healthz, port: 9121}
+            periodSeconds: 2
+            timeoutSeconds: 8
+          # A server verifies its files before it opens any port, which takes long if they are large.
+          startupProbe:
+            httpGet: {path: /, port: 9121}
+            periodSeconds: 2
+            failureThreshold: 1800
+          # Not /healthz: a server that waits for others must not be restarted.
+          livenessProbe:
+            httpGet: {path: /, port: 9121}
+            timeoutSeconds: 8
+            failureThreshold: 6
+          # The memory limit sets the default maxmemory, too.
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            {{- include "larder.secretMounts" . | nindent 12 }}
+            {{- if .Values.zones.enabled }}
+            - {name: zone, mountPath: /run/zone, readOnly: true}
+            {{- end }}
+      volumes:
+        {{- include "larder.secretVolumes" . | nindent 8 }}
+        {{- if .Values.zones.enabled }}
+        - {name: zone, emptyDir: {}}
+        # Only the init container gets the token.
+        - name: api
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      # A volume needs three times the memory limit.
+      spec:
+        {{- include "larder.claim" .Values.storage | nindent 8 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: {{ $name }}}

@@ -1,0 +1,69 @@
+# The number of servers: 1, or 3 to 30. From three on, any one machine may fail.
+servers: 3
+# With several servers, keep a second copy of every key on another machine. The copies take half of the memory.
+standbys: true
+
+# No image is published: build deploy/Dockerfile, push it, and name it here.
+image: larder
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# An existing Secret with the files larder.key and client.pass. Default: the name of the release.
+secret: ""
+
+# Parameters of the server (docs/parameters.md), such as `maxmemory-policy: noeviction`.
+settings:
+  appendonly: "yes"
+  log-format: json
+  protect-stats-json: "yes"
+
+# The memory limit also sets the default maxmemory: 30 % of the limit with standbys, and 60 % without.
+# Without a request for memory, Kubernetes requests the limit.
+resources:
+  requests: {cpu: 500m}
+  limits: {memory: 4Gi}
+
+# The volume of each server. It needs three times the memory limit. Kubernetes refuses a later change of these values:
+# docs/kubernetes.md says how to enlarge the volumes.
+storage:
+  size: 16Gi
+  className: ""
+
+tls:
+  # An existing Secret with tls.crt, tls.key and ca.crt, as cert-manager makes. Clients and servers then use only TLS.
+  secret: ""
+  # Whether clients need a certificate. If so, the certificate in the Secret must also allow clientAuth.
+  authClients: false
+
+zones:
+  # Spread the servers over availability zones, so that a whole zone may fail. Otherwise each machine is a zone.
+  # The chart then creates a ClusterRole with which each pod reads the label of its machine.
+  enabled: false
+  label: topology.kubernetes.io/zone
+
+# For the Prometheus Operator. The pods have prometheus.io annotations unless podMonitor is on.
+monitoring:
+  podMonitor: false
+  # The rules cover all releases that a Prometheus scrapes, so turn them on for only one release.
+  alerts: false
+  # Labels by which your Prometheus selects both objects, such as `release: prometheus`.
+  labels: {}
+
+backup:
+  # When to save all keys to a file, in the syntax of cron, such as "0 3 * * *". Empty means never.
+  schedule: ""
+  # The number of files to keep.
+  keep: 7
+  # An existing PersistentVolumeClaim for the files. Without one, the chart creates a claim that outlasts the release.
+  claim: ""
+  size: 32Gi
+  className: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
