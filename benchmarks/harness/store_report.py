@@ -46,13 +46,7 @@ def blocks(figures):
         ],
         "spikes": [by_load(figures, "spikes", "longest, ms", "longest wait, ms")],
     }
-    found = {name: paragraphs(*parts) for name, parts in found.items() if loads(figures, name)}
-    if "memory" in found:
-        first = loads(figures, "memory")[0]
-        ours, *peers = (f for f in figures if (f.load, f.what) == (first, "overhead"))
-        theirs = " and ".join(f"{peer.value:.0f} in {peer.server}" for peer in peers)
-        found["headline_memory"] = f"An item with a key of 16 bytes and a value of {first} has {ours.value:.0f} bytes of overhead; it has {theirs}."
-    return found
+    return {name: paragraphs(*parts) for name, parts in found.items() if loads(figures, name)}
 
 
 def micro_summary(micro):

@@ -64,7 +64,7 @@ def main(job: Job) -> Result:
     kinds = [measure(job, kind) for kind in values.KINDS]
     short, long, html, packed = (f"{float(rows[-1][3]):.1f}" for rows in kinds)
     headline = (
-        f"In the same memory, a node keeps {short} times as many short JSON records as {REDIS}, {long} times as many long ones, "
+        f"In the same memory, Larder keeps {short} times as many short JSON records as {REDIS}, {long} times as many long ones, "
         f"and {html} times as many HTML fragments: it [compresses](docs/memory.md#compression) before it evicts. "
         f"Of values that are compressed already, it keeps {packed} times as many."
     )

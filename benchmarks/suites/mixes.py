@@ -14,7 +14,7 @@ from pathlib import Path
 from harness import load, shapes, skewed
 from harness.job import Job, Result, say
 from harness.load import Side, Turn
-from harness.report import paragraphs
+from harness.report import paragraphs, table
 from harness.servers import REDIS, BenchError, Fleet, exchange, request
 
 from suites import speed
@@ -145,6 +145,23 @@ def measure(job: Job, sides: list[Side], mix: Mix) -> speed.Row:
     return row
 
 
+def headlines(rows: speed.Rows) -> str:
+    """Returns the table of the README."""
+    labels = {
+        "GET, no pipelining": "GET",
+        "SET, no pipelining": "SET",
+        "mix, no pipelining": "a mix of six commands",
+        "SET, pipeline 16": "SET, in pipelines of 16",
+        "mix, pipeline 16": "the mix, in pipelines of 16",
+    }
+    pairs = [(SHAPES["server"], REDIS), (SHAPES["three"], WAITING)]
+    lines = [
+        [label, *(f"{load.ratio(rows[name][ours], rows[name][theirs]):.1f}×" for ours, theirs in pairs)]
+        for name, label in labels.items()
+    ]
+    return table(["CPU time for", "one server, against one Redis", "three servers, against Redis with a replica"], lines)
+
+
 def main(job: Job) -> Result:
     """Measures the selected shapes and loads."""
     selected = loads(job)
@@ -152,9 +169,9 @@ def main(job: Job) -> Result:
         sides = [side for shape in chosen(job, SHAPES) for side in stack.enter_context(larders(job, shape))]
         sides += peers(job, fleet)
         rows = {mix.name: measure(job, sides, mix) for mix in selected}
-    names, blocks = [side.name for side in sides[:-1]], {}
-    for block, group in (("headlines", HEADLINES), ("mixes", COMMANDS)):
-        if some := {mix.name: rows[mix.name] for mix in group if mix in selected}:
-            blocks[block] = speed.cpu_table(some, names)
+    names = [side.name for side in sides[:-1]]
+    blocks = {"mixes": speed.cpu_table(rows, names)}
+    if not job.words:
+        blocks["headlines"] = headlines(rows)
     print(spread := speed.cpu_table(rows, names, has_spread=True))
     return Result(blocks, paragraphs("## Lowest and highest ratios", spread))
