@@ -11,7 +11,9 @@ from machine import DEPLOY
 from qemu import Guest
 
 LOGIN = "--password-file /run/secrets/client.pass"
-MEMORY_MB = 512
+MEMORY_MB = 384
+# A Perl program that turns each 20,000 bytes of its input into a SET.
+AS_SETS = r'BEGIN { $/ = \20000 } printf "*3\r\n\$3\r\nSET\r\n\$8\r\n%08d\r\n\$%d\r\n%s\r\n", $., length, $_'
 
 
 def say(text):
@@ -164,10 +166,8 @@ def check_compose(guest):
         sed -i 's/mem_limit: .*/mem_limit: {MEMORY_MB}m/' deploy/compose.yml
         {compose} up -d --wait""")
     wait_safe()
-    # The three servers hold 90 % of one limit. Random bytes do not compress any further.
-    guest.run(f"""
-        head -c {MEMORY_MB * 5 // 4}M /dev/urandom | base64 -w 20000 | nl -w 1 | sed 's/^/SET random:/' |
-            {first} --pipe --pipe-timeout 0""")
+    # The three servers hold 90 % of one limit. Random bytes do not compress.
+    guest.run(f"head -c {MEMORY_MB}M /dev/urandom | perl -ne '{AS_SETS}' | {first} --pipe --pipe-timeout 0")
     guest.run(f"{first} info stats | grep '^evicted_keys:[1-9]'")
     wait_safe()
     check_keys = store(guest, first, "first")

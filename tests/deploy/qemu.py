@@ -23,10 +23,13 @@ class Guest:
         agent, theirs = socket.socketpair()
         with theirs:
             self.process = subprocess.Popen([
-                "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere", "-smp", "2", "-m", "4G",
+                "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere", "-m", "4G",
+                # The guest's clock advances by a nanosecond for each instruction. By the host's clock, emulated servers
+                # would be too slow to renew their leases.
+                "-icount", "shift=0",
                 "-nodefaults", "-nic", "none", "-display", "none", "-no-reboot", "-serial", f"file:{self.work}/console.log",
                 "-kernel", self.folder / "kernel", "-initrd", self.folder / "initrd",
-                "-append", "root=/dev/vda console=ttyS0 panic=-1",
+                "-append", "root=/dev/vda console=ttyS0 panic=-1 quiet mitigations=off tsc=reliable",
                 "-drive", f"file={self.work}/disk.qcow2,if=virtio",
                 "-drive", f"file={self.work}/files.raw,if=virtio,format=raw,readonly=on",
                 "-chardev", f"socket,id=agent,fd={theirs.fileno()}", "-device", "virtio-rng-pci",
@@ -65,4 +68,4 @@ class Guest:
 
     def wait_for(self, script):
         """Repeats a script until it succeeds."""
-        return eventually(lambda: self.run(script), seconds=300, pause=1)
+        return eventually(lambda: self.run(script), seconds=LIMIT, pause=5)
