@@ -209,7 +209,7 @@ fn cluster() -> Command {
             Arg::new("node")
                 .value_name("NODE")
                 .required(true)
-                .help("Host or address of a machine; or the address of a node, or the beginning of its id in `status`"),
+                .help("Address of a machine or a node, or the beginning of a node's id in `status`"),
         )
         .arg(server())
         .arg(

@@ -190,7 +190,7 @@ table! {
     Save: with(&[NeedsDisk, OfMachine], row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),
         "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nNeeds --dir or --snapshot-dir. A server or a lone node that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since.")),
     Appendonly: with(&[NeedsDisk, OfMachine], row("Memory", ("appendonly", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::RunTime),
-        "Keep an append-only file (AOF), so that keys survive a power cut\nNeeds --dir or --snapshot-dir.")),
+        "Keep an append-only file (AOF)\nKeys then survive a power cut. Needs --dir or --snapshot-dir.")),
     Appendfsync: with(&[OfMachine], row("Memory", ("appendfsync", "WHEN"), (Kind::Choice(SyncPolicy::NAMES), "everysec"), (Scope::Node, Access::RunTime),
         "When the AOF is synced: always, everysec or no\nWith always, replies wait for the disk, and a power cut loses nothing. With everysec, it loses the writes of two seconds at most. With no, the system decides.")),
     AutoAofRewritePercentage: with(&[OfMachine], row("Memory", ("auto-aof-rewrite-percentage", "PERCENT"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "100"), (Scope::Node, Access::RunTime),

@@ -515,7 +515,7 @@ impl<N: Connections> Driver<N> {
         let is_news = self.follower.grant(now_ms(), grant);
         self.losses.note(self.follower.cluster_table());
         self.belong();
-        if is_news {
+        if is_news || self.has_unpublished_voters() {
             self.publish();
         }
         let epoch = self.follower.cluster_table().epoch;

@@ -149,7 +149,21 @@ impl<N: Connections> Driver<N> {
             for id in self.network.coordinators() {
                 self.network.ask(id, Request::News(epoch));
             }
+            self.publish();
         }
+    }
+
+    /// Returns whether the leader's last status has another Raft group than the published view.
+    pub(super) fn has_unpublished_voters(&self) -> bool {
+        let Some((received, _)) = self.status.as_ref().filter(|_| self.decides.is_none()) else {
+            return false;
+        };
+        let view = self.cluster.cluster_view();
+        let published = view.status.as_ref().and_then(|status| status.group.as_ref());
+        let [received, published] = [received.group.as_ref(), published].map(|group| {
+            group.into_iter().flat_map(|it| &it.voters).map(|it| (it.member, it.is_voter))
+        });
+        received.ne(published)
     }
 
     /// Handles a result that this leader has requested.

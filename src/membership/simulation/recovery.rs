@@ -50,6 +50,19 @@ fn expect_voters(world: &World, wanted: &[usize]) -> u64 {
 }
 
 #[test]
+fn all_coordinators_learn_of_new_voters_before_their_next_heartbeat() {
+    check_histories(10, |world, _| {
+        let all: [usize; 6] = coordinators(world);
+        assert!(world.change_voters(all[0], "ADD", &all[3..5]));
+        let knows = |&host: &usize| shown(world, host).0.len() == 5;
+        (0..CHANGE_US / 1000).take_while(|_| !all.iter().any(knows)).for_each(|_| wait(1000));
+        wait(150_000);
+        expect(world, all.iter().all(knows), || "a coordinator has the old voters".to_owned());
+        executor::now_us()
+    });
+}
+
+#[test]
 fn a_voter_that_has_missed_a_replacement_helps_to_elect() {
     check_histories(5, |world, _| {
         let [a, b, c, d] = coordinators(world);
