@@ -12,13 +12,17 @@ const METRICS_PORT: u16 = 7579;
 
 /// Writes a third more than three servers hold. Returns how many keys they keep.
 fn fill(server: &Server) -> i64 {
+    fill_checking(server, |reply| assert_eq!(reply, ok()))
+}
+
+fn fill_checking(server: &Server, check: fn(Value)) -> i64 {
     let mut conn = server.conn();
     for batch in 0..80 {
         for number in 0..50 {
             let key = format!("{batch}:{number}");
             conn.send_raw(&crate::util::request(&[b"SET", key.as_bytes(), &random_bytes(10_000)]));
         }
-        (0..50).for_each(|_| assert_eq!(conn.read(), ok()));
+        (0..50).for_each(|_| check(conn.read()));
     }
     let mut keys = 0;
     wait_for("the evictions of the last writes", LIMIT, || {
@@ -221,7 +225,14 @@ fn the_latest_release_is_replaced_with_a_full_cache() {
         let latest = std::env::var("LARDER_TEST_LATEST").expect("the path of that release");
         let this = std::mem::replace(&mut site.program, latest.clone());
         let mut servers = site.three(flags);
-        let keys = fill(&servers[0]);
+        // The latest release refuses requests when a lease is renewed late, as on a busy disk.
+        let keys = fill_checking(&servers[0], |reply| {
+            if reply != ok() {
+                assert!(reply.text().contains("no lease"), "{reply:?}");
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        });
+        site.wait_even(&[1, 2, 3]);
         let names = servers[0].conn().cmd("KEYS *");
         let names = Vec::from_iter(names.items().iter().map(Value::text));
         // Until the feature level is raised, a server may also go back.
