@@ -1,5 +1,5 @@
 //! Public methods that have been replaced. Nothing in Larder imports this module. Replaced types are in the `compat` of
-//! the module that had them, and `deprecated/` has public modules whose content has moved. `docs/upgrade.md` lists the
+//! the module that had them, and `deprecated/` has public modules whose content has moved. `docs/reference/releases.md` lists the
 //! names without an equivalent.
 
 #![allow(deprecated, missing_docs, reason = "each note names the item that is documented")]

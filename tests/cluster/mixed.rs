@@ -259,7 +259,7 @@ fn replace_all(home: Home, program: &str, standbys: usize) -> Cluster {
     });
     let applications = Vec::from_iter(applications);
 
-    // Upgrade in the order and with the commands that `docs/upgrade.md` recommends.
+    // Upgrade in the order and with the commands that `docs/reference/roles.md` recommends.
     for number in 0..3 {
         assert!(cluster.coordinators[number].server.terminate().success());
         program.clone_into(&mut cluster.coordinators[number].program);
