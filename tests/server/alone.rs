@@ -152,6 +152,9 @@ fn the_files_of_redis_are_taken_over_once() {
             site.path("").to_str().unwrap(),
             "--appendonly",
             log,
+            // Otherwise, Redis postpones its last write if the disk is busy, and the kill loses that write.
+            "--appendfsync",
+            "always",
             "--databases",
             "40",
         ]);

@@ -137,6 +137,10 @@ impl Tally {
     }
 }
 
+/// How many histories are searched for the damage that a missing rule does. Some damage is rare, and any further message
+/// between members changes all histories.
+const SEARCHED_MAX: u64 = 2000;
+
 /// Runs histories with these seeds, on two threads.
 fn histories(from: u64, count: u64, without: Option<GroupRule>, plan: Plan) -> Tally {
     let half = |first: u64| {
@@ -221,11 +225,13 @@ fn keys_move_through_an_election() {
 
 #[test]
 fn stale_values_are_found_if_moves_have_no_tickets() {
-    let tally = histories(0, 100, None, |world, nodes| {
+    let plan: Plan = |world, nodes| {
         world.audit.borrow_mut().keys.ignores_tickets = true;
         world.plan(nodes)
-    });
-    assert!(tally.wrong.iter().any(|(_, wrong)| wrong.contains("stale")), "{:?}", tally.wrong);
+    };
+    let mut found =
+        (0..SEARCHED_MAX).step_by(20).flat_map(|from| histories(from, 20, None, plan).wrong);
+    assert!(found.any(|(_, wrong)| wrong.contains("stale")));
 }
 
 #[test]
@@ -473,7 +479,7 @@ fn a_seed_has_one_history() {
 #[test]
 fn every_rule_of_the_group_is_needed() {
     use GroupRule::{Addressed, Confirm, Disk, Elect, Fresh, Majority, NewLog, Recall, Wait};
-    let most = from_environment("LARDER_GROUP_COUNT").unwrap_or(200);
+    let most = from_environment("LARDER_GROUP_COUNT").unwrap_or(SEARCHED_MAX);
     let rules = [Confirm, Fresh, Majority, Disk, Wait, NewLog, Recall, Addressed];
     // In random histories, leaders rarely restart so quickly.
     let quick = histories(0, 20, None, World::plan_quick_restart);
