@@ -92,12 +92,14 @@ impl Line {
     /// Sends a verb, followed by the arguments of an encoded command, if that is not empty.
     pub(crate) fn send(&self, inbox: &Rc<Inbox>, verb: Verb<'_>, command: &[u8], keeps: bool) {
         inbox.missing.update(|missing| missing + 1);
-        if self.is_closed.get() {
-            return inbox.fill(None, Err(ABORTED));
-        }
+        // Even a reply that cannot come gets its place. Otherwise the next participant's reply would count as this one's.
         let mut replies = inbox.replies.borrow_mut();
         let place = keeps.then_some(replies.len());
         replies.extend(keeps.then(Bytes::new));
+        drop(replies);
+        if self.is_closed.get() {
+            return inbox.fill(None, Err(ABORTED));
+        }
         let head =
             first_line(command).and_then(|(line, end)| Some((parse_int(line.get(1..)?)?, end)));
         let (count, start) = head.unwrap_or_default();
@@ -225,5 +227,40 @@ impl Drop for ParticipantLink {
             line.is_closed.set(true);
             line.side.wake();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::SlotTable;
+    use crate::config::Config;
+    use crate::coordinator::{Controls, Settings};
+    use crate::server::{Role, Server};
+
+    #[tokio::test]
+    async fn a_closed_line_does_not_get_the_reply_of_the_next_participant() {
+        let server =
+            Server::new(Role::Coordinator, Config::default(), None, 1, crate::command::entries());
+        // These tasks never run, so nothing connects.
+        let tasks = tokio::task::LocalSet::new();
+        let _entered = tasks.enter();
+        let table = Arc::new(SlotTable::nothing());
+        let settings = Settings::List { password: Default::default(), table, name: String::new() };
+        let control = Controls::default().of(None, "127.0.0.1:0", &Arc::new(settings), &server);
+        let inbox = Inbox::new();
+        let [_, open] = [true, false].map(|is_closed| {
+            let line = Line {
+                party: Party { node: Default::default(), run: 0, link: 0 },
+                side: Side::new(control.clone()),
+                waiting: RefCell::default(),
+                is_closed: Cell::new(is_closed),
+            };
+            line.send(&inbox, Verb::Commit { bytes_max: 100 }, b"", true);
+            line
+        });
+        let reply = Bytes::from_static(b"*1\r\n:7\r\n");
+        open.take(reply.clone()).unwrap();
+        assert_eq!([inbox.arrived(0), inbox.arrived(1)], [None, Some(reply)]);
     }
 }
