@@ -15,13 +15,19 @@ pub(super) fn explain(error: Error, directory: &Path) -> Error {
     let Some(path) = first_forbidden(directory).filter(|_| is_denial) else { return error };
     let (user, group) = (geteuid().as_raw(), getegid().as_raw());
     let Some(owner) = path.metadata().ok().filter(|it| it.uid() != user) else { return error };
-    let (path, directory) = (path.display(), directory.display());
+    let (path, directory) = (path.display(), shell_word(&directory.to_string_lossy()));
     let (uid, gid) = (owner.uid(), owner.gid());
     anyhow!(
         "{text}. {path} belongs to user {uid}, but Larder runs as user {user}. Run Larder as the owner (in Docker: \
-         `--user {uid}:{gid}`), or give Larder the directory, as root: `mkdir -p {directory} && chown -R {user}:{group} \
-         {directory}`"
+         `--user {uid}:{gid}`). Or, if the directory is only for the cache, give it to Larder, as root: \
+         `mkdir -p {directory} && chown -R {user}:{group} {directory}`"
     )
+}
+
+/// Quotes a name if necessary. With a space in the name, the suggested `chown` would otherwise change other directories.
+fn shell_word(name: &str) -> String {
+    let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
+    if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }
 
 /// Returns the directory or its nearest visible parent if this process may not write there, or else an entry of the
