@@ -182,6 +182,15 @@ def check_compose(guest):
     assert count_keys() == keys, count_keys()
     check_memory([1, 0, 0])
 
+    say("Compose: the containers are replaced one by one, as for an upgrade")
+    for number in 1, 2, 3:
+        guest.run(f"{compose} up -d --wait --force-recreate larder-{number}")
+        guest.run(f"docker exec larder-larder-{number}-1 larder cluster status {LOGIN} | grep 'May fail now: 1 machine'")
+    wait_safe()
+    check_keys()
+    assert count_keys() == keys, count_keys()
+    check_memory([0, 0, 0])
+
     say("Compose: down and up")
     guest.run(f"{compose} down; {compose} up -d --wait")
     wait_safe()
