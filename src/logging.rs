@@ -111,12 +111,15 @@ pub(crate) fn detail(text: &str) {
     if IS_HUSHED.load(Relaxed) { tracing::debug!("{text}") } else { say(text) }
 }
 
+/// The module that loads and saves files. Loading may take long, so its messages stay in the log of a start.
+const FILES: &str = "larder::persistence";
+
 /// Leaves the routine of a start out of the log, apart from work on files.
 pub(crate) fn hush() {
     IS_HUSHED.store(true, Relaxed);
     IS_STARTING.store(true, Relaxed);
     if let Some(filter) = FILTER.get().filter(|_| LevelFilter::current() == LevelFilter::INFO) {
-        let kept = ["larder::snapshot", "larder::logging"].map(|it| (it, LevelFilter::INFO));
+        let kept = [FILES, "larder::logging"].map(|it| (it, LevelFilter::INFO));
         drop(filter.reload(targets(LevelFilter::WARN).with_targets(kept)));
     }
 }
@@ -129,7 +132,7 @@ pub(crate) fn is_starting() -> bool {
 /// Ends that.
 pub(crate) fn unhush() {
     IS_STARTING.store(false, Relaxed);
-    let is_hushed = |targets: &Targets| targets.iter().any(|(name, _)| name == "larder::snapshot");
+    let is_hushed = |targets: &Targets| targets.iter().any(|(name, _)| name == FILES);
     if FILTER.get().is_some_and(|filter| filter.with_current(is_hushed).unwrap_or(false)) {
         set_level(number_of("info"));
     }

@@ -48,6 +48,18 @@ fn a_dump_survives_crashes_and_never_replaces_newer_data() {
 }
 
 #[test]
+fn a_server_logs_what_it_loads() {
+    let (home, _) = after_redis("");
+    let server = Server::lone(&["--dir", home.0.path().to_str().unwrap()]);
+    wait_for("the log has the number of keys", LIMIT, || {
+        server
+            .stderr()
+            .lines()
+            .any(|line| line.contains("dump loaded") && line.contains("keys=302"))
+    });
+}
+
+#[test]
 fn append_only_files_are_loaded_once_and_win_over_an_older_dump() {
     for (text, is_single) in [("appendonly yes", false), ("dir .", false), ("appendonly yes", true)]
     {
