@@ -47,6 +47,7 @@ mod wire;
 
 pub use compat::*;
 pub use disk::DataDir;
+pub(crate) use disk::stored_metadata;
 pub use key::ClusterKey;
 pub use node::LINKS_MS;
 pub use settings::{Kind, Settings};

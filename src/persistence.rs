@@ -36,6 +36,7 @@ pub(crate) use inspect::{Inspected, inspect, is_blank};
 pub(crate) use load::load;
 pub(crate) use log::{LOG_ROOM_BYTES, finish_log};
 pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_all_aside};
+pub(crate) use named::named_snapshots;
 pub(crate) use note::Note;
 pub(crate) use put_back::{load_pending, pending_for};
 pub(crate) use rdb::{Take, is_due, load_redis_files_once};

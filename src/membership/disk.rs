@@ -328,6 +328,11 @@ impl DataDir {
     }
 }
 
+/// Reads the metadata in the directory of a member, which may be running.
+pub(crate) fn stored_metadata(directory: &Path) -> Result<Option<Metadata>> {
+    format::read(&directory.join(METADATA), "create its search indexes again with FT.CREATE")
+}
+
 /// Returns the number of an incarnation that is not stored: the time in milliseconds since 1970.
 pub(super) fn incarnation_now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_millis() as u64).max(1)

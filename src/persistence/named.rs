@@ -9,7 +9,7 @@ use super::{directory, watermark};
 use crate::config::file::named_snapshot;
 use crate::durable::copy;
 use crate::slot::SlotSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Makes a node's new snapshot the named one, if it has all keys.
 pub(super) fn publish(snapshot: &Path, summary: &Summary) {
@@ -32,6 +32,16 @@ pub(super) fn publish(snapshot: &Path, summary: &Summary) {
 /// copying the same old file for ever. Returns a file that stays, as somebody else has put it there.
 pub(super) fn withdraw() -> Option<&'static Path> {
     let path = named_snapshot().filter(|path| path.exists())?;
-    let is_own = inspect(path).is_ok_and(|it| Some(it.summary.unix_ms) == watermark::get(path));
-    (!is_own || directory::remove_file(path).is_err()).then_some(path)
+    (!is_own(path) || directory::remove_file(path).is_err()).then_some(path)
+}
+
+/// Returns the named snapshots that a server has written into its directory, under any `dbfilename`.
+pub(crate) fn named_snapshots(root: &Path) -> Vec<PathBuf> {
+    let paths = root.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.filter(|it| it.extension().is_some_and(|it| it == "snapshot") && is_own(it)).collect()
+}
+
+/// Returns whether the server has written a file. An operator may have put back a file of any age or cluster.
+fn is_own(path: &Path) -> bool {
+    inspect(path).is_ok_and(|it| Some(it.summary.unix_ms) == watermark::get(path))
 }

@@ -4,6 +4,7 @@ use super::*;
 
 const ALWAYS: &str = "--appendonly yes --appendfsync always";
 const LOG: &str = "data/node-1/append.log";
+const NAMED: &str = "data/dump.rdb.snapshot";
 
 /// Runs `larder restore`, and checks its exit code and output.
 #[track_caller]
@@ -122,6 +123,7 @@ fn a_damaged_snapshot_or_backup_gives_some_keys() {
     store(&mut server.conn(), 20_000);
     site.run(&format!("backup backup {}", server.addr)).ok();
     stop(server);
+    fs::remove_file(site.path(NAMED)).unwrap();
     restored(&site, "--until 1m backup", 2, &["only one moment"]);
     restored(&site, "--salvage backup", 0, &["20,000 keys"]);
     for (name, source) in [(FINAL, "data"), ("backup", "backup")] {
@@ -141,11 +143,60 @@ fn a_damaged_snapshot_or_backup_gives_some_keys() {
 }
 
 #[test]
+fn the_named_snapshot_stands_in_for_a_damaged_one_unless_it_was_put_back() {
+    for name in ["final", "latest"] {
+        let site = Site::new();
+        let server = site.alone("--dir data");
+        assert_eq!(server.conn().cmd("SAVE"), ok());
+        let older = fs::read(site.path(NAMED)).unwrap();
+        store(&mut server.conn(), 5000);
+        assert_eq!(server.conn().cmd("SAVE"), ok());
+        if name == "final" {
+            stop(server)
+        } else {
+            drop(server)
+        }
+        let file = format!("data/node-1/{name}.snapshot");
+        let whole = fs::read(site.path(&file)).unwrap();
+        damage(&site, &file, 50);
+        assert_stored(&mut restored(&site, "data", 0, &[NAMED, "No transaction"]).conn(), 5000);
+        // Without its end, the file does not tell whether the named snapshot is as new.
+        fs::write(site.path(&file), &whole[..whole.len() / 2]).unwrap();
+        assert_stored(&mut restored(&site, "--salvage data", 1, &[NAMED]).conn(), 5000);
+        fs::write(site.path(NAMED), older).unwrap();
+        assert!(!restore(&site, "--check --salvage data", 1, &["missing"]).contains(NAMED));
+    }
+}
+
+#[test]
+fn a_directory_brings_its_indexes_back() {
+    let site = Site::new();
+    let server = site.alone("--dir data");
+    let mut conn = server.conn();
+    assert_eq!(conn.cmd("FT.CREATE shop PREFIX 1 item: SCHEMA name TEXT"), ok());
+    assert_eq!(conn.cmd("HSET item:1 name tea").int(), 1);
+    assert_eq!(conn.cmd("ACL SETUSER app"), ok());
+    stop(server);
+    let target = restored(&site, "data", 0, &["index \"shop\"", "its own users"]);
+    assert_eq!(target.conn().cmd("FT.SEARCH shop tea NOCONTENT").items()[1].text(), "item:1");
+    let check_only_keys = |line: &str, texts: &[&str]| {
+        let target = restored(&site, line, 0, texts);
+        assert!(target.conn().cmd("FT._LIST").items().is_empty());
+        assert_eq!(target.conn().cmd("HGET item:1 name").text(), "tea");
+    };
+    check_only_keys("--keys-only data", &[]);
+    fs::write(site.path("data/member/metadata.json"), "{").unwrap();
+    check_only_keys("data", &["metadata.json", "FT.CREATE"]);
+}
+
+#[test]
 fn three_servers_go_back_to_any_moment_and_stand_in_for_damaged_logs() {
     let site = Site::new();
     let servers = site.three(ALWAYS);
     let mut conn = servers[0].conn();
     store(&mut conn, 500);
+    assert_eq!(conn.cmd("FT.CREATE shop SCHEMA name TEXT"), ok());
+    restored(&site, "--force 2", 0, &["index \"shop\""]);
     let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let began = now_ms();
     for _ in 0..30 {

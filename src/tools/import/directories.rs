@@ -5,8 +5,10 @@ use super::loader::Loader;
 use super::snapshot::{newest_rules, read};
 use crate::client::outcome::remark;
 use crate::cluster::failover::tenures::Source;
+use crate::cluster::metadata::Metadata;
 use crate::command::lookup;
 use crate::journal::frame;
+use crate::membership::stored_metadata;
 use crate::persistence::excerpt::{Excerpt, Extent};
 use crate::persistence::{self, Note};
 use crate::slot::{SLOTS, SlotSet};
@@ -45,8 +47,17 @@ impl Copy {
             && self.excerpt.history.as_ref().is_some_and(|it| it.continues)
     }
 
+    /// Returns whether this file and a damaged one are copies of the same snapshot.
+    fn is_duplicate_of(&self, damaged: &Copy) -> bool {
+        let end = damaged.excerpt.damage.as_ref().and_then(|damage| damage.end.as_ref());
+        self.excerpt.damage.is_none() && end == Some(&self.excerpt.file.summary)
+    }
+
     /// Returns whether this whole copy makes a fragment useless for its slots.
     fn is_better_than(&self, fragment: &Copy) -> bool {
+        if self.is_duplicate_of(fragment) {
+            return true;
+        }
         let is_later = self.unix_ms() > fragment.unix_ms();
         match (&self.note, &fragment.note) {
             (Some(own), Some(other)) => {
@@ -93,6 +104,17 @@ pub(super) fn has_set_aside(paths: &[PathBuf]) -> bool {
     all.any(|directory| !persistence::files(&directory, true).is_empty())
 }
 
+/// Returns the newest metadata that members have stored in these directories. Keys matter more than the metadata, so a
+/// file that cannot be read is only reported.
+pub(super) fn metadata(paths: &[PathBuf]) -> Metadata {
+    let read = |directory: PathBuf| {
+        let report = |error: &anyhow::Error| remark(&format!("{error:#}."));
+        stored_metadata(&directory).inspect_err(report).ok()?
+    };
+    let all = paths.iter().flat_map(|path| directories(path).unwrap_or_default());
+    all.filter_map(read).max_by_key(|it| it.stamp.version).unwrap_or_default()
+}
+
 /// Returns the files among some paths, and in directories. Of those of a node outside a cluster, it returns only one
 /// whole copy: that which the node would load.
 fn files(paths: &[PathBuf], are_set_aside: bool, read: ReadFile<'_>) -> Result<Vec<Copy>> {
@@ -118,6 +140,14 @@ fn files(paths: &[PathBuf], are_set_aside: bool, read: ReadFile<'_>) -> Result<V
                 if !has_whole || copy.note.is_some() || copy.excerpt.damage.is_some() {
                     has_whole |= copy.excerpt.extent == Extent::Whole;
                     copies.push(copy);
+                }
+            }
+        }
+        if !are_set_aside && copies[before..].iter().any(|it| it.excerpt.damage.is_some()) {
+            // A lone server keeps a second copy of its last snapshot, which may be intact.
+            for named in persistence::named_snapshots(path) {
+                if copies.iter().all(|it| it.path() != named) {
+                    copies.push(inspect(&named)?);
                 }
             }
         }
@@ -224,7 +254,9 @@ pub(super) fn check_damage(copies: &[Copy]) -> Result<()> {
     for copy in copies {
         let Some(damage) = &copy.excerpt.damage else { continue };
         // Only the intact end of a snapshot says for sure how new the file is.
-        let newer = copies.iter().filter(|it| it.unix_ms() > damage.last_ms || it.continues());
+        let newer = copies.iter().filter(|it| {
+            it.unix_ms() > damage.last_ms || it.continues() || it.is_duplicate_of(copy)
+        });
         let newer = union(newer.map(|it| it.slots.clone()));
         let is_superseded =
             damage.end.is_some() && !copy.is_used() && copy.held().without(&newer).is_empty();

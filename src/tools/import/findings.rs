@@ -34,6 +34,7 @@ pub(super) fn list(copies: &[Copy], shows_history: bool) {
             (Extent::TooNew, _) => "too new".to_owned(),
             (_, 0) => "not used".to_owned(),
             (Extent::Fragment, _) => "some of its keys".to_owned(),
+            (_, SLOTS) if damage.is_some() => "its keys as they were before the damage".to_owned(),
             (_, SLOTS) => "all its keys".to_owned(),
             (_, count) => counted(count as u64, "slot"),
         };

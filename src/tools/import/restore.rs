@@ -82,7 +82,9 @@ fn restore_files(request: &Request) -> Result<bool> {
     let is_whole = directories::check_damage(&copies).is_ok();
     if let Some(target) = &request.target {
         let mut loader = Loader::connect(target, request.rules())?;
-        conclude(directories::load(copies, &mut loader), &mut loader, request.rules())?;
+        let loaded = create_indexes(request, &mut loader)
+            .and_then(|()| directories::load(copies, &mut loader));
+        conclude(loaded, &mut loader, request.rules())?;
     } else if is_whole {
         print_line("These files are whole.");
     }
@@ -90,6 +92,21 @@ fn restore_files(request: &Request) -> Result<bool> {
         remark("Files are damaged: what is listed as missing is lost, unless another copy has it.");
     }
     Ok(is_whole)
+}
+
+/// Creates the search indexes that the members of some directories know.
+fn create_indexes(request: &Request, loader: &mut Loader) -> Result<()> {
+    if request.keys_only {
+        return Ok(());
+    }
+    let metadata = directories::metadata(&request.paths);
+    if metadata.users.is_some() || !metadata.settings.is_empty() {
+        remark("The target keeps its own users and settings: only a backup restores those.");
+    }
+    for index in &metadata.indexes {
+        indexes::create(&mut loader.target, index.name.as_bytes(), &index.arguments)?;
+    }
+    Ok(())
 }
 
 /// Checks and lists the files of nodes. Fails if they lack more than the command line allows.
