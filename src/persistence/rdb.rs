@@ -170,7 +170,7 @@ fn load(server: &Server, read: impl FnOnce(Take<'_>) -> Result<()>, maxmemory: u
                     .with_context(|| format!("key \"{name}\""))?;
                 ensure!(
                     fits,
-                    "maxmemory {} is full at {percent} % of it: raise that",
+                    "maxmemory {} is full after {percent} % of the file: raise maxmemory",
                     format_size(maxmemory)
                 );
             }

@@ -137,8 +137,11 @@ pub(crate) fn summary(group: &GroupStatus) -> String {
 fn lines(overview: &Description, width: usize) -> Result<Vec<Line>> {
     let Some(status) = &overview.status else { bail!(no_status(overview, "the voters")) };
     let Some(group) = status.group.as_ref().filter(|group| group.term > 0) else {
-        let text = "One coordinator decides on the slot table. With three that have a data directory, they decide together.";
-        return Ok(paint::wrap(Style::Plain, text, width));
+        let text = format!(
+            "One coordinator decides on the slot table: {}. With three that have a data directory, they decide together.",
+            paint::harmless(&overview.service.authority)
+        );
+        return Ok(paint::wrap(Style::Plain, &text, width));
     };
     let summary = Some(summary(group)).filter(|summary| !summary.is_empty());
     let summary = format!("  {}", summary.as_deref().unwrap_or("no leader"));

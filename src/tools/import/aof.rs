@@ -160,7 +160,11 @@ impl State {
             store.compression.configure(node.compression.is_on());
             // With another time than its thread's, each would retrain the dictionaries of the other for ever.
             store.compress_to(limit, true, crate::stats::now_us() / 1000, note_compressing);
-            ensure!(excess() <= limit / 16, "maxmemory {} is full: raise that", format_size(limit));
+            ensure!(
+                excess() <= limit / 16,
+                "maxmemory {} is full: raise maxmemory",
+                format_size(limit)
+            );
         }
         Ok(())
     }

@@ -117,7 +117,8 @@ impl Target {
         let databases =
             number(&wire.ask("CONFIG GET databases")?, 1).unwrap_or(0).max(DATABASES as u64);
         let time = wire.ask("TIME")?;
-        let (s, us) = number(&time, 0).zip(number(&time, 1)).context("the target refuses TIME")?;
+        let refusal = || format!("the target refuses TIME: {}", text(&time));
+        let (s, us) = number(&time, 0).zip(number(&time, 1)).with_context(refusal)?;
         let mut target = Target {
             wire,
             options: options.clone(),
