@@ -64,6 +64,26 @@ fn cut(cluster: &mut Cluster, disks: &[Disk], random: &mut fastrand::Rng) {
     cluster.nodes.iter_mut().zip(disks).for_each(|(node, disk)| disk.cut(&mut node.server, random));
 }
 
+/// Undoes [`Plot::Move`]. A standby that takes over inherits the lowered share, and keeps it until its own `maxmemory`
+/// changes.
+fn restore_shares(cluster: &Cluster) {
+    let (mut conn, limit) = (cluster.conn(), Duration::from_secs(60));
+    // Until then, the coordinator may have no table, or an outdated one.
+    wait_for("a key is served", limit, || matches!(conn.cmd("GET small:0"), Value::Bulk(_)));
+    let about_usual = format!("CONFIG SET maxmemory {}", (100 << 20) + 1);
+    wait_for("the table has the usual maxmemory", limit, || {
+        let overview = cluster.authority().overview();
+        let owners = overview["nodes"].as_array().unwrap().iter().map(|it| &it[0]);
+        let lowered = Vec::from_iter(owners.filter(|it| it["capacity"] == 50 << 20));
+        for node in &cluster.nodes {
+            if lowered.iter().any(|it| it["address"] == node.server.addr) {
+                assert_eq!(node.server.conn().cmd(&about_usual), ok());
+            }
+        }
+        lowered.is_empty()
+    });
+}
+
 /// Returns the first thing that is wrong.
 fn history(
     (mut cluster, disks): (Cluster, Vec<Disk>),
@@ -103,10 +123,7 @@ fn history(
             cluster.coordinators.iter_mut().chain(&mut cluster.nodes).collect();
         random.shuffle(&mut members);
         members.into_iter().for_each(Member::restart);
-        // Otherwise, a standby could inherit the lowered share in the next round.
-        wait_for("the table has the usual maxmemory", Duration::from_secs(60), || {
-            !cluster.authority().overview()["nodes"].to_string().contains(&(50 << 20).to_string())
-        });
+        restore_shares(&cluster);
         cluster.wait_settled(MACHINES);
         let wrong = match audit(&mut cluster.conn()) {
             // A transaction across nodes is synced under any policy, but a few are on one node.
