@@ -164,11 +164,9 @@ fn nothing_is_lost_and_nothing_grows() {
     let length = Duration::from_secs(from_environment("LARDER_SOAK_SECONDS", 1800));
     let mut soak = Soak::start(seed);
     assert_eq!(soak.servers[0].conn().cmd(clients::INDEX), ok());
+    clients::fill(&mut soak.servers[0].conn(), || soak.info("evicted_keys") > 0);
     let clients = Clients::start(&soak.sides, seed);
-    wait_for("the cache is full", 5 * LIMIT, || {
-        sleep(Duration::from_millis(200));
-        soak.info("evicted_keys") > 0
-    });
+    clients.wait_progress();
     let (began, mut levels) = (Instant::now(), Levels::default());
     let mut next = vec![Backup, KillAll, StopAll, RollingRestart];
     while began.elapsed() < length {

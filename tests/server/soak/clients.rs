@@ -50,6 +50,20 @@ fn record(number: usize, version: u64) -> String {
     format!("{version}{}", String::from_iter(fields))
 }
 
+/// Fills the cache with values like the records. On a slow machine, the clients would take many minutes for that.
+pub fn fill(conn: &mut Conn, is_full: impl Fn() -> bool) {
+    const BATCH: usize = 1000;
+    for first in (0..RECORDS).step_by(BATCH) {
+        let set = |number| format!("SET filler:{number} {} EX 3600", record(number, 0));
+        conn.send_all(&Vec::from_iter((first..first + BATCH).map(set)));
+        (0..BATCH).for_each(|_| assert_eq!(conn.read(), ok()));
+        if is_full() {
+            return;
+        }
+    }
+    panic!("{RECORDS} values have not filled the cache");
+}
+
 fn number_in(reply: &Value) -> i64 {
     if *reply == Value::Null { 0 } else { reply.text().parse().unwrap() }
 }
