@@ -99,7 +99,9 @@ fn audit_jobs() -> String {
 /// Returns a query for the documents of a machine that are current once this version is written.
 fn find_documents(machine: usize, version: u64) -> String {
     let oldest = version.saturating_sub(DOCUMENTS) + 1;
-    format!("FT.SEARCH documents \"@machine:{{m{machine}}} @version:[{oldest} +inf]\" LIMIT 0 0")
+    let query = format!("@machine:{{m{machine}}} @version:[{oldest} +inf]");
+    // A pause of the server may be as long as the default timeout.
+    format!("FT.SEARCH documents \"{query}\" LIMIT 0 0 TIMEOUT 60000")
 }
 
 impl Acknowledged {
