@@ -582,9 +582,7 @@ impl Driver {
         // The keys must be hidden before other nodes can own the slots.
         self.hide();
         // From now on, other nodes change the keys of these slots. Clients that track them here must forget them.
-        // Under a fence without slots, they have read none. The notice is sent later, and would reach the first clients.
-        let stays_alone = self.published.has_all() && fence.has_all();
-        if !stays_alone && !self.published.slots().is_empty() {
+        if !(self.published.has_all() && fence.has_all()) {
             self.server.tracking.note_flush();
         }
         let (cluster, store) = (self.cluster.clone(), self.store.clone());
