@@ -281,6 +281,7 @@ fn blocked_clients(cx: &mut Cx) {
     if cx.proto == 2 {
         return;
     }
+    super::tracking::await_keys(&mut cx.conn);
     for wait in ["BLPOP {t}q 0", "XREAD BLOCK 0 STREAMS {t}s 0"] {
         let mut conn = subscribe(cx, "subscribe", &["news"]);
         let id = conn.cmd("CLIENT ID").int();

@@ -8,9 +8,18 @@ cases!(run_private: changes, blocked_reads, no_changes, reads, several_nodes, ow
     redirects, flushes, transactions, within_transactions, expiry_and_eviction, descriptions, refusals;
     lone: expiry_during_own_script, many_keys);
 
+/// Waits until a new server serves keys. Just after `Ready`, its node may still be emptying the slots that it has got,
+/// which invalidates all keys for the clients that track already.
+pub fn await_keys(conn: &mut Conn) {
+    conn.cmd("EXISTS nothing");
+}
+
 /// Returns a connection with tracking enabled.
 pub fn tracking(cx: &mut Cx, options: &str) -> Conn {
     let mut conn = cx.server.conn3();
+    if cx.role == Role::Server {
+        await_keys(&mut conn);
+    }
     let got = conn.cmd(&cx.key(&format!("CLIENT TRACKING ON {options}")));
     cx.check(got == simple("OK"), "CLIENT TRACKING ON", got);
     conn
@@ -223,6 +232,7 @@ fn another_protocol(cx: &mut Cx) {
 
 /// Clients with RESP2 are notified through another connection.
 fn redirects(cx: &mut Cx) {
+    await_keys(&mut cx.conn);
     for proto in [2, 3] {
         let mut other = if proto == 2 { cx.server.conn() } else { cx.server.conn3() };
         let id = other.cmd("CLIENT ID").int();
@@ -417,6 +427,7 @@ fn many_keys(cx: &mut Cx) {
 }
 
 fn descriptions(cx: &mut Cx) {
+    await_keys(&mut cx.conn);
     let info = |flags: &[&str], redirect, prefixes: &[&str]| {
         Value::Map(vec![
             (bulk("flags"), Value::Set(flags.iter().map(|flag| bulk(flag)).collect())),
@@ -445,6 +456,7 @@ fn descriptions(cx: &mut Cx) {
 }
 
 fn refusals(cx: &mut Cx) {
+    await_keys(&mut cx.conn);
     cx.errors(
         SYNTAX,
         &["CLIENT TRACKING maybe", "CLIENT TRACKING ON what", "CLIENT TRACKING ON PREFIX"],
