@@ -90,7 +90,7 @@ pub(super) fn refusal(server: &Server, session: &Session, found: Found) -> Optio
 }
 
 /// Returns whether a request of such a client waits, and if so, has it retried. It waits in the first moments of a
-/// start, during an election, and while a lone server saves for its stop.
+/// start, during an election, and while a lone server is late with its own grant or saves for its stop.
 pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: Args<'_>) -> bool {
     let patience = match server.role {
         Role::Coordinator => FIRST_GRANT,
@@ -104,7 +104,7 @@ pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: A
         && (server.started.elapsed() < patience
             || server.withholds_keys() && server.phase() == Phase::Draining
             || server.role == Role::Coordinator
-                && server.hides_failovers()
+                && (server.hides_failovers() || server.process.is_alone())
                 && !server.withholds_keys()
                 && server.expects_renewal(server.metadata.granted_until_ms()))
         && !server.is_stopping();

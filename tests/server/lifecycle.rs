@@ -3,6 +3,7 @@
 use super::*;
 use crate::cluster::harness::SmallDisk;
 use crate::util::http;
+use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -93,6 +94,33 @@ fn a_pause_fails_no_request() {
     assert_eq!(subscriber.read().items()[2].text(), "awake");
     assert_eq!(["INCR a", "EXEC"].map(|line| watching.cmd(line))[1].items(), [Value::Int(2)]);
     assert_no_warning(&server);
+}
+
+/// As under a CPU limit of a container: the server runs too briefly to renew its lease in time.
+#[test]
+fn a_shortage_of_cpu_time_fails_no_request() {
+    let site = Site::new();
+    let server = site.alone("--dir data");
+    assert_eq!(server.conn().cmd("ACL SETUSER app"), ok());
+    let (pid, is_over) = (Pid::from_raw(server.pid() as i32).unwrap(), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let clients = ["INCR a", "DBSIZE", "EXISTS a b"].map(|line| {
+            let (mut conn, is_over) = (server.conn(), &is_over);
+            scope.spawn(move || {
+                while !is_over.load(SeqCst) {
+                    conn.cmd(line).int();
+                }
+            })
+        });
+        for _ in 0..30 {
+            kill_process(pid, Signal::STOP).unwrap();
+            std::thread::sleep(Duration::from_millis(300));
+            kill_process(pid, Signal::CONT).unwrap();
+            std::thread::sleep(Duration::from_micros(50));
+        }
+        is_over.store(true, SeqCst);
+        assert!(clients.into_iter().all(|client| client.join().is_ok()), "{}", server.stderr());
+    });
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //! alone has nobody to be fenced against, and a pause, such as the sleep of a laptop, must not fail its requests. So its
 //! clock skips pauses. That is safe because whoever grants its leases and whoever holds them read this same clock. The
 //! skipping ends before a member of another process gets or grants a lease, and no lease outlives its process, so
-//! nothing about it needs to be stored.
+//! nothing about it needs to be stored. A server that gets very little CPU time may still renew a lease too late. So as
+//! long as pauses are skipped, the lease of a node with all slots outlasts its time (`fence.rs`).
 
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -86,6 +87,10 @@ pub fn now_ms() -> u64 {
 
 pub(crate) fn set_skips_pauses(skips: bool) {
     CLOCK.skip_pauses_from(if skips { boot_ms() } else { NEVER });
+}
+
+pub(super) fn skips_pauses() -> bool {
+    CLOCK.check_ms.load(SeqCst) != NEVER
 }
 
 fn boot_ms() -> u64 {

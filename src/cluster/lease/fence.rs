@@ -1,5 +1,6 @@
 //! The slots that a node may serve. Every request checks them, so they are a bitmap with an expiry time.
 
+use super::clock::skips_pauses;
 use crate::cluster::rules::Rules;
 use crate::cluster::table::Epoch;
 use crate::slot::SlotSet;
@@ -79,7 +80,13 @@ impl Fence {
 
     /// Returns whether the reply to an executed request may be sent. If not, the client does not learn the outcome.
     pub fn holds(&self, now_ms: u64) -> bool {
-        now_ms < self.until_ms()
+        now_ms < self.until_ms() || self.is_unrivalled()
+    }
+
+    /// Returns whether this is the lease of a lone server, whose slots no other node can get.
+    #[cold]
+    fn is_unrivalled(&self) -> bool {
+        self.has_all && self.until_ms() > 0 && skips_pauses()
     }
 
     /// Returns when the lease ends.
