@@ -49,6 +49,7 @@ pub use clients::session::{ReplyMode, Session};
 pub(crate) use clients::tracking::INVALIDATIONS;
 pub use clients::tracking::{Caching, CachingMode, Follower, Tracking};
 pub use compat::*;
+pub(crate) use completions::AWAITS_LEASE;
 pub(crate) use durability::log::{Log, LogFailure, LogStatus};
 pub(crate) use durability::saves::{AtStop, SaveStatus, Saved};
 pub(crate) use intake::{Arriving, NO_INTAKE};

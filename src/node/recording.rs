@@ -5,7 +5,7 @@ use crate::cluster::now_ms;
 use crate::command::NO_PARTS;
 use crate::resp::{Error, Reply};
 use crate::server::{Call, Server};
-use crate::state::Trial;
+use crate::state::{AWAITS_LEASE, Trial};
 
 /// The coordinator asks again, here or at the standby.
 const NOT_SERVING: Error = Error::new("TRYAGAIN this node serves no slots just now");
@@ -51,8 +51,12 @@ pub(super) fn register(call: &mut Call<'_>, id: u64) -> Result<(), Error> {
 fn as_owner<T>(server: &Server, ask: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     let cluster = server.member().ok_or(NO_PARTS)?;
     let fence = cluster.fences.as_ref().ok_or(NO_PARTS)?.current();
-    let serves = || fence.holds(now_ms()) && !fence.slots().is_empty() && !cluster.stop.is_sealed();
-    serves().then(ask).filter(|_| serves()).unwrap_or(Err(NOT_SERVING))
+    let is_owner = || !fence.slots().is_empty() && !cluster.stop.is_sealed();
+    let serves = || fence.holds(now_ms()) && is_owner();
+    serves().then(ask).filter(|_| serves()).unwrap_or_else(|| {
+        let is_passing = is_owner() && server.expects_renewal(fence.until_ms());
+        Err(if is_passing { AWAITS_LEASE } else { NOT_SERVING })
+    })
 }
 
 /// Executes REPORT.

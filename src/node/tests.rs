@@ -357,6 +357,23 @@ fn coordinators_are_told_that_nothing_was_executed() {
     link.expect(&[("MULTI", "+OK"), ("SET bar 1", "+QUEUED"), ("EXEC", NO_LEASE)]);
 }
 
+#[test]
+fn a_refused_report_tells_whether_a_lease_is_expected() {
+    const NOT_SERVING: &str = "-TRYAGAIN this node serves no slots just now";
+    let member = Peer::start(1, 1, &[]);
+    let mut link = member.link();
+    for (slots, until_ms, reply) in [
+        (ALL, 0, NOT_SERVING),
+        (ALL, now_ms(), "-TRYAGAIN this node waits for the next leader to renew its lease"),
+        (0..0, now_ms(), NOT_SERVING),
+        (ALL, now_ms() - crate::cluster::ELECTION_MAX_MS, NOT_SERVING),
+        (ALL, u64::MAX, ":0"),
+    ] {
+        member.serve(slots, until_ms);
+        link.expect(&[("LARDER TXN 1 REPORT", reply)]);
+    }
+}
+
 /// If the lease expires while requests are being executed, the client must not learn the outcome.
 #[test]
 fn nothing_is_replied_after_the_lease() {

@@ -19,6 +19,9 @@ use std::sync::Arc;
 /// Records are kept at least this long after their connection has ended.
 const KEPT_MS: u64 = 30_000;
 
+/// A node's refusal to report during an election. The coordinator keeps the requests of its link, and asks again.
+pub(crate) const AWAITS_LEASE: Error =
+    Error::new("TRYAGAIN this node waits for the next leader to renew its lease");
 const REGISTERED: Error = Error::new("ERR this link or id is registered already");
 
 struct Connection {

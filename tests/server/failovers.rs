@@ -264,6 +264,47 @@ fn with_users_logs_and_a_full_cache() {
 }
 
 #[test]
+fn a_node_without_a_standby_outlasts_a_lease_that_ends_before_its_reply() {
+    const BUSY: &str =
+        "local function now() local t = redis.call('time') return t[1] * 1e3 + t[2] / 1e3 end
+        local last = now() + 40 while now() < last do end return redis.call('incr', KEYS[1])";
+    let site = Site::new();
+    // One standby makes links keep records, and leaves two owners without one.
+    let starting = [(1, "1"), (2, "0"), (3, "0")]
+        .map(|(number, replicas)| site.machine(number, &format!("--replicas {replicas}")));
+    let servers = starting.map(Starting::ready);
+    site.wait_status(1, |status| {
+        let voters = status["status"]["group"]["voters"].as_array().into_iter().flatten();
+        voters.filter(|it| it["is_voter"] == true).count() == 3
+    });
+    wait_for("a standby", LIMIT, || site.run("cluster status @1:7379").out.contains("1/3 in sync"));
+    let (status, leader) = (site.run("cluster status @1:7379").out, site.leader());
+    let owner = |number| format!("{}:18379", site.host(number));
+    let lacks_standby = |number| {
+        let words = [owner(number), "none".to_owned()];
+        status.lines().any(|line| line.split_whitespace().take(2).eq(&words))
+    };
+    let number = (1..=3).find(|&it| it != leader && lacks_standby(it)).unwrap();
+    let mut node = Conn::tcp(&owner(number));
+    let key =
+        ["a", "b", "c"].into_iter().find(|key| node.cmd(&format!("GET {key}")) == Value::Null);
+    let mut conn = servers[number - 1].conn();
+    let third = &servers[6 - number - leader - 1];
+    std::thread::scope(|scope| {
+        let client = scope.spawn(|| {
+            (1..=60).for_each(|n| assert_eq!(script(&mut conn, BUSY, key.unwrap()).int(), n));
+        });
+        servers[leader - 1].freeze();
+        // This delays the election until the lease has ended, but is too short for the majority to count as lost.
+        std::thread::sleep(Duration::from_millis(800));
+        third.freeze();
+        std::thread::sleep(Duration::from_millis(750));
+        third.thaw();
+        assert!(client.join().is_ok(), "{}", servers[number - 1].stderr());
+    });
+}
+
+#[test]
 #[ignore = "needs network namespaces: tests/run"]
 fn a_machine_is_cut_off() {
     // The thread ends on one of the machines.

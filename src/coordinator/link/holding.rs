@@ -1,5 +1,5 @@
 //! While a node with a standby in sync is down, its links keep their requests: for the standby, or for the node if
-//! it comes back first.
+//! it comes back first. So do the links of any node that has closed them because its lease ended during an election.
 
 use super::queue::Expected;
 use super::{Link, State};
@@ -23,6 +23,8 @@ pub(super) struct Holding {
     until: Cell<Option<Instant>>,
     /// A takeover has ended meanwhile, or the node has dropped its standby. Either way, the link is about to connect.
     is_resuming: Cell<bool>,
+    /// The node has refused the last report only because it waits for a lease.
+    pub(super) awaits_lease: Cell<bool>,
 }
 
 impl Holding {
@@ -30,6 +32,7 @@ impl Holding {
     pub(super) fn end(&self) {
         self.until.set(None);
         self.is_resuming.set(false);
+        self.awaits_lease.set(false);
     }
 }
 
@@ -51,7 +54,8 @@ impl Link {
 
     pub(super) fn may_hold(&self) -> bool {
         let is_in_time = || self.holding.until.get().is_none_or(|until| Instant::now() < until);
-        (self.holding.is_protected.get() || self.holding.is_resuming.get())
+        let Holding { is_protected, is_resuming, awaits_lease, .. } = &self.holding;
+        (is_protected.get() || is_resuming.get() || awaits_lease.get())
             && !self.is_retired()
             && is_in_time()
             && !self.control.server.lacks_quorum()

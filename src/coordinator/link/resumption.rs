@@ -13,12 +13,12 @@ use crate::cluster::failover::records::{Remedy, Unanswered, remedies};
 use crate::command::{Group as Family, flag, lookup};
 use crate::coordinator::backend::handshake::{converse, text_of, within};
 use crate::net::Stream;
-use crate::resp::raw::text;
+use crate::resp::raw::{encode_error, text};
 use crate::resp::{Decoder, ErrorCode, Limits};
 use crate::server::failure::Failure;
 use crate::slot::slot_of;
-use crate::state::Atomicity;
 use crate::state::transactions::ledger::verb::Verb;
+use crate::state::{AWAITS_LEASE, Atomicity};
 use crate::stats::Timestamp;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
@@ -134,6 +134,7 @@ impl Link {
         };
         let reply =
             replies.context("does not report which requests have run")??.swap_remove(0).freeze();
+        self.holding.awaits_lease.set(reply == encode_error(&AWAITS_LEASE));
         ensure!(
             ErrorCode::of_reply(&reply) != Some(ErrorCode::TryAgain),
             "it answers: {}",
