@@ -337,8 +337,10 @@ impl Link {
                 .map(|tracker| tracker.request(self.control.local().is_some())),
         };
         let epoch = || self.wire.queue.borrow_mut().begin(self.epoch.get());
+        let connected =
+            self.control.connect_in_time(connect(&opening, self.control.up(), epoch)).await;
         let (mut stream, backend) =
-            self.control.connect_in_time(connect(&opening, self.control.up(), epoch)).await?;
+            connected.inspect_err(|_| self.holding.awaits_lease.set(false))?;
         ensure!(!self.is_too_early(), "is in a takeover");
         let report = self.ask_for_report(&mut stream, backend.term).await?;
         self.resume(report);
@@ -412,6 +414,7 @@ impl Link {
         let mut complained = false;
         loop {
             if let Some(reason) = self.control.down() {
+                self.holding.awaits_lease.set(false);
                 self.settle_closed();
                 self.go_down(&reason, &mut complained);
                 tokio::select! {

@@ -23,7 +23,7 @@ pub(super) struct Holding {
     until: Cell<Option<Instant>>,
     /// A takeover has ended meanwhile, or the node has dropped its standby. Either way, the link is about to connect.
     is_resuming: Cell<bool>,
-    /// The node has refused the last report only because it waits for a lease.
+    /// The node has refused the last report only because it waits for a lease, and has been reachable since.
     pub(super) awaits_lease: Cell<bool>,
 }
 
