@@ -6,8 +6,13 @@ use anyhow::{Context, Result};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;
+
+/// How long a worker that ends waits for the threads that search or compute for its clients. Those clients are gone, and a
+/// search could delay the exit until its timeout.
+const COMPUTING_MAX: Duration = Duration::from_secs(1);
 
 /// Runs on a worker, whose index it gets.
 type Job = Box<dyn FnOnce(usize) + Send>;
@@ -52,6 +57,7 @@ impl Workers {
                         job(index);
                     }
                 });
+                runtime.shutdown_timeout(COMPUTING_MAX);
             });
             workers.threads.push(thread.context("cannot start a worker's thread")?);
             workers.jobs.push(sender);

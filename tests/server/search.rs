@@ -150,6 +150,24 @@ fn a_full_cache_levels_off_and_keeps_its_hits() {
     wait_for("free memory", LIMIT, || info(conn, "used_memory") < empty + (1 << 20));
 }
 
+fn slow_search(timeout_ms: u32) -> String {
+    let parts = Vec::from_iter((0..16_000).map(|it| format!("*{it}x*")));
+    format!("FT.SEARCH i {} TIMEOUT {timeout_ms}", parts.join("|"))
+}
+
+#[test]
+fn a_slow_query_does_not_hold_up_a_stop() {
+    let mut server = Server::lone(&[]);
+    let conn = &mut server.conn();
+    fill(conn, 0..20_000);
+    run(conn, CREATE);
+    assert_eq!(count(conn), 20_000);
+    conn.send(&slow_search(60_000));
+    assert_eq!(conn.try_read(Duration::from_secs(1)), None);
+    server.signal("TERM");
+    assert!(server.wait_exit(Duration::from_secs(20)).success());
+}
+
 #[test]
 fn a_huge_key_and_a_slow_query_hold_up_nobody() {
     let server = Server::lone(&["--workers", "1"]);
@@ -160,8 +178,7 @@ fn a_huge_key_and_a_slow_query_hold_up_nobody() {
     assert_eq!(found(conn, "needle TIMEOUT 0"), ["khuge"]);
     run(conn, "CONFIG SET gather-max 1mb");
     assert!(conn.cmd("FT.SEARCH i needle TIMEOUT 0").text().contains("gather-max"));
-    let parts = Vec::from_iter((0..16_000).map(|it| format!("*{it}x*")));
-    slow.send(&format!("FT.SEARCH i {} TIMEOUT 3000", parts.join("|")));
+    slow.send(&slow_search(3000));
     for number in 0..10 {
         std::thread::sleep(Duration::from_millis(20));
         run(conn, &format!("HSET knew g new{number}"));
