@@ -8,6 +8,7 @@ use crate::cluster::load::from_environment;
 use crate::cluster::partition::{HOSTS, Side, enter, ip, three_machines};
 use clients::Clients;
 use levels::Levels;
+use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::Instant;
 
@@ -65,7 +66,14 @@ impl Soak {
         }
         self.last_a_while();
         let starting = Vec::from_iter(machines.iter().map(|&at| (at, self.launch(at))));
-        starting.into_iter().for_each(|(at, server)| self.servers[at] = server.ready());
+        for (at, server) in starting {
+            // On a busy machine, six logs take longer to load than other tests allow for a start.
+            let addr = self.site.addr(at + 1);
+            wait_for("the server serves", 2 * LIMIT, || {
+                TcpStream::connect(&addr).is_ok() && Conn::tcp(&addr).cmd("PING").text() == "PONG"
+            });
+            self.servers[at] = server.ready();
+        }
     }
 
     /// Restarts servers one by one, as docs/upgrade.md says.
