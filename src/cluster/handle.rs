@@ -125,6 +125,8 @@ pub struct ClusterHandle {
     pub(crate) lacks_quorum: AtomicBool,
     /// The leader sends the clients of this coordinator to others, which reach more nodes.
     pub(crate) is_withdrawn: AtomicBool,
+    /// This server is out of service, and about to close the connections of its clients.
+    pub(crate) is_dismissing: AtomicBool,
     pub(crate) outages: Outages,
     orders: mpsc::Sender<Order>,
     errands: Mutex<BTreeSet<Errand>>,
@@ -183,6 +185,7 @@ impl ClusterHandle {
             is_halted: AtomicBool::new(false),
             lacks_quorum: AtomicBool::new(false),
             is_withdrawn: AtomicBool::new(false),
+            is_dismissing: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
             lost_keys: AtomicU64::new(0),
         };

@@ -245,7 +245,7 @@ impl Coordinator {
             if !Self::has_one_key(found) {
                 return self.try_later(call, since);
             }
-            if self.router.is_waiting_full() || call.server.lacks_quorum() {
+            if self.router.is_waiting_full() || !call.server.lets_requests_wait() {
                 return call.reject_request(Error::CLUSTER_DOWN);
             }
         }

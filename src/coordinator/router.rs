@@ -201,7 +201,7 @@ impl Router {
         let allowed =
             Duration::from_millis(self.server.config.number_of(Setting::BackendTimeoutMs));
         match self.has_pairs() {
-            true if self.server.lacks_quorum() => Duration::ZERO,
+            true if !self.server.lets_requests_wait() => Duration::ZERO,
             true => allowed.max(TAKEOVER_MAX),
             false => allowed,
         }

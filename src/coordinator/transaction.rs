@@ -32,7 +32,7 @@ pub(super) async fn run_transaction(
             Some(_) => script::run(txn, &client, (found, args), mode).await?,
             None => command::submit(txn, (found, args), mode, When::AtCommit).await?,
         };
-        Ok(origin.reply(mode.proto, &txn.commit().await?))
+        Ok(origin.reply(mode.proto, &txn.commit_for(&client).await?))
     };
     let reply = txn.complete(attempt).await.unwrap_or_else(|failure| failure.encode());
     caller.answer(&reply, Timestamp::now());

@@ -21,6 +21,8 @@ const CLIENTS_PER_TURN: usize = 500;
 const STRANGER_IDLE_MS: u64 = 10_000;
 /// How long a server is out of service before it closes its clients. By then, the others name another master.
 const DISMISS_MS: u64 = 2000;
+/// Requests that wait for a node fail so much earlier. Links check for that every 100 ms.
+const NOTICE_MS: u64 = 500;
 
 /// Samples the traffic, balances the workers, and closes idle clients.
 pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Option<Balancer>) {
@@ -32,6 +34,10 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Option<Balancer>) 
         ticks.tick().await;
         let why = server.why_out_of_service();
         out_of_service_ms = why.map_or(0, |_| out_of_service_ms + SAMPLE_MS);
+        if let Some(cluster) = server.cluster_handle() {
+            let is_dismissing = (DISMISS_MS - NOTICE_MS..=DISMISS_MS).contains(&out_of_service_ms);
+            cluster.is_dismissing.store(is_dismissing, Relaxed);
+        }
         if let Some(why) =
             why.filter(|_| out_of_service_ms == DISMISS_MS.next_multiple_of(SAMPLE_MS))
         {

@@ -136,6 +136,13 @@ impl Server {
         coordinator.cluster_handle().is_some_and(|it| it.lacks_quorum.load(Relaxed))
     }
 
+    /// Returns whether requests may wait for a node that is down. If they did while their clients are dismissed, they
+    /// could run after the requests that these clients have sent to other servers.
+    pub(crate) fn lets_requests_wait(&self) -> bool {
+        !self.lacks_quorum()
+            && self.cluster_handle().is_none_or(|it| !it.is_dismissing.load(Relaxed))
+    }
+
     /// Returns whether a new leader may soon renew a lease that has ended at this time.
     pub(crate) fn expects_renewal(&self, until_ms: u64) -> bool {
         until_ms > 0 && now_ms().saturating_sub(until_ms) < ELECTION_MAX_MS && !self.lacks_quorum()

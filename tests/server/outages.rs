@@ -86,6 +86,39 @@ fn a_cluster_with_users_gives_the_same_answers() {
     assert!(status.contains("machine") && !status.contains("led by"), "{status}");
 }
 
+#[test]
+#[ignore = "needs network namespaces: tests/run"]
+fn no_request_runs_after_its_client_was_sent_away() {
+    // The thread ends on one of the machines.
+    let test = std::thread::spawn(|| {
+        let site = Site::with_network();
+        let _servers = start(&site);
+        let leader = site.leader();
+        let [one, other] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+        site.visit(leader);
+        let keys = Vec::from_iter((0..40).map(|it| format!("late:{it}")));
+        let mut writers = Vec::from_iter([one, other].repeat(20).into_iter().map(|number| {
+            let mut conn = Conn::tcp(&site.addr(number));
+            assert_eq!(conn.cmd("DBSIZE").int(), 100);
+            conn
+        }));
+        site.set_dropped(one, other, true);
+        // By now, the links keep requests instead of sending them.
+        std::thread::sleep(Duration::from_millis(1500));
+        writers.iter_mut().zip(&keys).for_each(|(conn, key)| conn.send(&format!("SET {key} old")));
+        for conn in &mut writers {
+            while conn.try_read(LIMIT).is_some() {}
+            assert!(conn.closed());
+        }
+        site.set_dropped(one, other, false);
+        let mut conn = Conn::tcp(&site.addr(leader));
+        keys.iter().for_each(|key| assert_eq!(conn.cmd(&format!("SET {key} new")), ok()));
+        [one, other].into_iter().for_each(|number| wait_service(&site, number, true));
+        keys.iter().for_each(|key| assert_eq!(conn.cmd(&format!("GET {key}")).text(), "new"));
+    });
+    test.join().unwrap();
+}
+
 /// Starts HAProxy with the configuration in the manual.
 fn haproxy(site: &Site) -> Server {
     let manual = include_str!("../../docs/clients.md");

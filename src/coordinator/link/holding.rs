@@ -58,7 +58,7 @@ impl Link {
         (is_protected.get() || is_resuming.get() || awaits_lease.get())
             && !self.is_retired()
             && is_in_time()
-            && !self.control.server.lacks_quorum()
+            && self.control.server.lets_requests_wait()
     }
 
     /// Returns whether it is down, but keeps requests.
@@ -87,7 +87,7 @@ impl Link {
             let is_current = |link: &Rc<Link>| link.holding.until.get() == Some(until);
             while let Some(link) = link.upgrade().filter(is_current) {
                 let is_over = Instant::now() >= until;
-                if is_over || link.control.server.lacks_quorum() {
+                if is_over || !link.control.server.lets_requests_wait() {
                     link.fail(true, "is down");
                 }
                 if is_over {

@@ -101,7 +101,7 @@ impl Exec {
         if !self.is_watching(txn) || self.has_changed().await {
             return Ok(None);
         }
-        let replies = txn.commit().await?.into_iter().map(Ok).collect();
+        let replies = txn.commit_for(&self.client).await?.into_iter().map(Ok).collect();
         Ok(Some((Transaction::committed(steps, txn.router.routes().shared_table()), replies)))
     }
 

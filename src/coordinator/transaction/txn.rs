@@ -17,7 +17,7 @@ use crate::coordinator::router::Router;
 use crate::coordinator::router::scope::concerns_all;
 use crate::resp::{Args, Error, ErrorCode, Proto};
 use crate::server::failure::Failure;
-use crate::server::sleep;
+use crate::server::{Client, sleep};
 use crate::slot::Rules;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb};
 use crate::state::transactions::ledger::{ABORTED, CONFLICT, Slots};
@@ -491,6 +491,16 @@ impl Txn {
             self.tell_all(Verb::Prepare { epoch, parties: &parties, needs_room }, false);
         }
         self.replies().await.map(drop)
+    }
+
+    /// Commits unless the server has closed the client's connection. The client may have gone on with a new connection
+    /// while this transaction waited, and would find its older write applied after its newer ones.
+    pub(crate) async fn commit_for(&mut self, client: &Client) -> Result<Vec<Bytes>, Halt> {
+        self.prepare().await?;
+        if client.is_killed() {
+            return Err(Halt::Fail(Error::new("ERR the connection was closed")));
+        }
+        self.commit().await
     }
 
     /// Commits. Returns, for each participant, the array of the replies that were left for now. What the transaction has

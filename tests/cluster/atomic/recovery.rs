@@ -185,6 +185,24 @@ fn leave_in_doubt(cluster: &Cluster) -> (Coordinator, Vec<(Vec<String>, bool)>) 
 }
 
 #[test]
+fn a_transaction_that_waits_ends_with_its_killed_client() {
+    let cluster = Cluster::start(2);
+    let [command, queue] = key_sets(&cluster);
+    let mut holder = Coordinator::new(&cluster, PATIENT_MS);
+    let ids = [&command, &queue].map(|keys| holder.write(keys, 0, &[]));
+    let [mut one, mut other] = [(); 2].map(|()| cluster.conn());
+    one.send(&format!("RENAME {}", command.join(" ")));
+    other.send_all(&["MULTI", &format!("DEL {}", queue.join(" ")), "EXEC"]);
+    assert_eq!(one.try_read(Duration::from_millis(300)), None);
+    assert!(cluster.conn().cmd("CLIENT KILL TYPE normal").int() >= 2);
+    for (id, node) in ids.into_iter().flat_map(|id| [(id, 0), (id, 1)]) {
+        assert_eq!(holder.say(node, id, &[b"END"]), ok());
+    }
+    std::thread::sleep(Duration::from_millis(500));
+    check(&cluster, &[command, queue].concat(), false);
+}
+
+#[test]
 fn a_silent_party_is_awaited() {
     let cluster = Cluster::start(2);
     let (coordinator, sets) = leave_in_doubt(&cluster);
