@@ -100,6 +100,10 @@ impl Follower {
         }
     }
 
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.identity.incarnation
+    }
+
     /// Returns the current table.
     pub(crate) fn cluster_table(&self) -> &ClusterTable {
         &self.table

@@ -13,7 +13,7 @@ mod stopping;
 mod voting;
 
 use super::disk::DataDir;
-use super::duplicate::{Duplicate, is_taken};
+use super::duplicate::{Duplicate, is_newcomer, is_taken};
 use super::enrolment::Enrolment;
 use super::metadata::replica::Replica;
 use super::metadata::roll::Roll;
@@ -344,7 +344,8 @@ impl<N: Connections> Driver<N> {
                 self.granted(&grant);
             }
             Event::Answered(id, answer @ (Answer::Noted | Answer::Duplicate(_))) => {
-                if matches!(&answer, Answer::Duplicate(address) if self.is_namesake(id, address)) {
+                if matches!(&answer, Answer::Duplicate(address) if self.is_namesake(id, address, false))
+                {
                     return;
                 }
                 self.monitor.answered(now_ms(), id);
@@ -417,7 +418,8 @@ impl<N: Connections> Driver<N> {
 
     fn heartbeat(&mut self, id: NodeId, heartbeat: Heartbeat, channel: Channel) {
         let now = now_ms();
-        if self.is_namesake(id, &heartbeat.address) {
+        let is_newcomer = is_newcomer(self.follower.incarnation(), heartbeat.incarnation);
+        if self.is_namesake(id, &heartbeat.address, is_newcomer) {
             // A lone authority sends no heartbeats, so only this tells the other one.
             return self.network.answer(channel, Answer::Duplicate(heartbeat.address));
         }
@@ -478,12 +480,12 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Returns whether another member announces the address of this server, and reports that.
-    fn is_namesake(&mut self, id: NodeId, address: &str) -> bool {
+    fn is_namesake(&mut self, id: NodeId, address: &str, is_newcomer: bool) -> bool {
         let host = self.network.host(id).unwrap_or("unknown");
         let is_namesake =
             self.server.process.is_server() && is_taken(&self.cluster.address, address, host);
         if is_namesake {
-            self.duplicate.report_address(&self.server, id, host);
+            self.duplicate.report_address(&self.server, id, host, is_newcomer);
         }
         is_namesake
     }

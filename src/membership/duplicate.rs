@@ -1,7 +1,7 @@
 //! Stops a member whose data directory is a copy of another member's: both have the same id. Also stops a server
 //! that announces the address of another one.
 
-use super::disk::DataDir;
+use super::disk::{DataDir, incarnation_now};
 use super::wire::Answer;
 use crate::cluster::HEARTBEAT_MS;
 use crate::cluster::NodeId;
@@ -20,6 +20,15 @@ const GAP_MS: u64 = 4 * HEARTBEAT_MS;
 
 /// For how long the addresses of the server's own name are not looked up again.
 const NAME_AGE: Duration = Duration::from_secs(10);
+
+/// For how long after its start a server may be stopped as the newcomer. Later, a wrong DNS record must not stop it.
+const NEW_MS: u64 = 30_000;
+
+/// Returns whether this server has just started, and later than another. Incarnations are the times of the starts.
+pub(super) fn is_newcomer(own_incarnation: u64, other_incarnation: u64) -> bool {
+    own_incarnation > other_incarnation
+        && incarnation_now().saturating_sub(own_incarnation) < NEW_MS
+}
 
 /// Returns whether `own` is the address of another member, which announces `other` and connects from `host`.
 ///
@@ -68,13 +77,20 @@ impl Duplicate {
     }
 
     /// Reports that the member `other`, which connects from `host`, announces the address of this server. Stops this
-    /// server, unless it serves already: then the other one is the newcomer.
-    pub(super) fn report_address(&mut self, server: &Server, other: NodeId, host: &str) {
-        let Some(own) =
-            server.cluster_handle().filter(|_| self.namesake.replace(other) != Some(other))
-        else {
+    /// server if it does not serve yet, or `is_newcomer`: the leader may have admitted a newcomer before the first
+    /// heartbeat of the other member arrives.
+    pub(super) fn report_address(
+        &mut self,
+        server: &Server,
+        other: NodeId,
+        host: &str,
+        is_newcomer: bool,
+    ) {
+        let Some(own) = server.cluster_handle().filter(|_| !server.is_stopping()) else { return };
+        let must_stop = is_newcomer || server.phase() == Phase::Loading;
+        if self.namesake.replace(other) == Some(other) && !must_stop {
             return;
-        };
+        }
         let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         tracing::error!(
             "two servers announce {}: this one on {} (member {}), and the one on {host} (member {other}). Give each its \
@@ -83,7 +99,7 @@ impl Duplicate {
             name.trim(),
             own.id
         );
-        if server.phase() == Phase::Loading {
+        if must_stop {
             server.fail();
         }
     }
@@ -100,6 +116,14 @@ impl Duplicate {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_server_that_has_just_started_is_the_newcomer() {
+        let now = incarnation_now();
+        assert!(is_newcomer(now - 1000, now - 2000));
+        assert!(!is_newcomer(now - 2000, now - 1000));
+        assert!(!is_newcomer(now - 2 * NEW_MS, now - 3 * NEW_MS));
+    }
 
     #[test]
     fn a_member_that_has_moved_is_no_duplicate() {
