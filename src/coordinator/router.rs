@@ -412,7 +412,8 @@ impl Router {
     /// Routes the waiting requests again. Those that still have to wait keep their order, or fail after the timeout.
     fn route_waiting(&self) {
         let now = Timestamp::now();
-        for (caller, request) in self.waiting.take() {
+        // A client that the server has closed may have sent newer writes on another connection.
+        for (caller, request) in self.waiting.take().filter(|(caller, _)| !caller.is_killed()) {
             let overdue = self.is_overdue(caller.started, now);
             match self.plan(request.class, request.found, request.db, request.args.lent()) {
                 Ok(Planned::Parts(mut parts, join)) => {

@@ -68,6 +68,8 @@ pub struct Replies {
     pub(super) starved: bool,
     /// A local node has handed a blocked request back, so its reply reveals nothing of that node.
     pub(crate) is_handed_back: bool,
+    /// The server has closed the connection, not the client.
+    pub(crate) is_killed: bool,
 }
 
 enum Place {
@@ -122,6 +124,7 @@ impl Replies {
             coalescer,
             starved: false,
             is_handed_back: false,
+            is_killed: false,
         }
     }
 

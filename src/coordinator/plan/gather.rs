@@ -67,6 +67,11 @@ impl Caller {
         self.proto
     }
 
+    /// Returns whether the server has closed the client's connection.
+    pub(crate) fn is_killed(&self) -> bool {
+        self.replies.borrow().is_killed
+    }
+
     /// Delivers the reply.
     pub(crate) fn answer(&self, reply: &Bytes, now: Timestamp) {
         self.count(self.command, now.ns_since(self.started), reply);

@@ -196,6 +196,23 @@ fn waiting_ends() {
 }
 
 #[test]
+fn a_request_that_waits_ends_with_its_killed_client() {
+    let mut bench = Bench::with_members(2, 1);
+    bench.allow(Duration::from_secs(20));
+    bench.give("k", None);
+    bench.settle();
+    let (mut killed, mut other) = (bench.client(), bench.client());
+    let id = killed.ask("CLIENT ID");
+    killed.send(&["SET k late"]);
+    assert_eq!(killed.reply_within(SOON), None);
+    assert_eq!(other.ask(&format!("CLIENT KILL ID {}", &id[1..])), ":1");
+    other.send(&["GET k"]);
+    assert_eq!(other.reply_within(SOON), None);
+    bench.give("k", Some(1));
+    assert_eq!(other.reply(), "$-1");
+}
+
+#[test]
 fn transactions_wait_as_a_whole() {
     let mut bench = Bench::with_members(2, 1);
     bench.give("k", None);

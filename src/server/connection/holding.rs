@@ -118,7 +118,7 @@ impl<S: Service> Connection<S> {
         let is_behind =
             || self.replies.borrow().waiting() > 0 && !exposure.has(Exposure::UNDER_WAY);
         if exposure.bits != 0 && (is_behind() || self.session.is_paused()) {
-            self.add_holds(waker)
+            self.add_holds(waker).inspect_err(|_| self.kill_client())
         } else {
             Ok(())
         }
@@ -139,7 +139,16 @@ impl<S: Service> Connection<S> {
         if self.holds.is_none() && (is_free() || bits == 0) {
             Ok(0)
         } else {
-            self.update_holds(ready, waker)
+            self.update_holds(ready, waker).inspect_err(|_| self.kill_client())
+        }
+    }
+
+    /// Notes that the server ends this connection. Otherwise the client's waiting requests would still run, possibly
+    /// after those that it sends on its next connection.
+    #[cold]
+    fn kill_client(&self) {
+        if Self::FORWARDS {
+            self.session.client.kill();
         }
     }
 

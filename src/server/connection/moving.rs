@@ -217,6 +217,7 @@ impl<S: Service> Drop for Serving<S> {
     fn drop(&mut self) {
         if let Some(Connection { worker, session, replies, .. }) = self.connection.take() {
             session.client.forget_descriptor();
+            replies.borrow_mut().is_killed = session.client.is_killed();
             replies.borrow_mut().close();
             session.end(&worker.server);
         }
