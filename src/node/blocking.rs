@@ -76,13 +76,23 @@ fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Position]> {
     request.numbers().map(add).collect()
 }
 
+/// Returns whether the client may still run its blocked request, or `None` if that is not known yet.
+fn permission(server: &Server, blocked: &Request) -> Option<Result<(), Error>> {
+    server.reauthorize(&blocked.client, blocked.command, blocked.request.args())
+}
+
 /// Retries a blocked request. If the key has a value of another type, the request stays blocked, except for XREADGROUP:
 /// its group is gone. If the type is right, an error is the reply, for example if the target of BLMOVE has another type.
 ///
 /// A tracking client reads the keys once more: the write that serves it has ended the tracking of its first read.
-fn retry(cx: &mut Context<'_, '_>, blocked: &Request, args: Args<'_>) -> Option<Output> {
+fn retry(
+    cx: &mut Context<'_, '_>,
+    blocked: &Request,
+    args: Args<'_>,
+    permission: Result<(), Error>,
+) -> Option<Output> {
     let (found, proto) = (command_of(blocked), blocked.proto);
-    if let Err(error) = cx.server.reauthorize(&blocked.client, found.id, blocked.request.args()) {
+    if let Err(error) = permission {
         blocked.client.note_served();
         return Some(error_reply(&error, proto));
     }
@@ -358,16 +368,16 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
             let (found, args) = (command_of(&waiter), reduced.args());
             let is_delegated = waiter.ticket.lease.is_some();
             let mut keys = found.row.keys.positions(args).map(|at| args.at(at));
-            if !is_served_here(server, &key)
-                || (is_delegated && server.waiters.is_behind_notices(&position, elements))
-                || !keys.all(|other| *other == *key || try_use(server, keyspace, other))
-            {
+            let is_usable = is_served_here(server, &key)
+                && !(is_delegated && server.waiters.is_behind_notices(&position, elements))
+                && keys.all(|other| *other == *key || try_use(server, keyspace, other));
+            let Some(permission) = is_usable.then(|| permission(server, &waiter)).flatten() else {
                 // The requests that compete with it are served after its retry.
                 let holds_up = waiter.ticket.defer() && found.row.has(flag::WRITE);
                 last = Some(if holds_up { position.behind_same_interest() } else { position });
                 continue;
-            }
-            let served = waiter.ticket.serve(|| retry(cx, &waiter, args));
+            };
+            let served = waiter.ticket.serve(|| retry(cx, &waiter, args, permission));
             if served {
                 server.waiters.remove(&position);
             }
@@ -577,10 +587,14 @@ impl Waiting {
             // A read need not serve the others, who may be thousands.
             let need = self.positions[0].need();
             let news = |number| reduce(&self.server, &self.blocked, number, need, cx.keyspace);
-            let reduced = request.numbers().find_map(news);
-            if reduced.is_some_and(|one| ticket.serve(|| retry(&mut cx, &self.blocked, one.args())))
-            {
-                self.leave_queues();
+            if let Some(reduced) = request.numbers().find_map(news) {
+                if let Some(permission) = permission(&self.server, &self.blocked) {
+                    if ticket.serve(|| retry(&mut cx, &self.blocked, reduced.args(), permission)) {
+                        self.leave_queues();
+                    }
+                } else {
+                    ticket.call();
+                }
             }
         }
         finish(&mut cx);

@@ -264,6 +264,41 @@ fn with_users_logs_and_a_full_cache() {
 }
 
 #[test]
+fn blocked_clients_wait_while_their_server_cannot_confirm_the_users() {
+    let site = Site::new();
+    let servers = site.three("--standby-timeout 5000");
+    assert_eq!(servers[0].conn().cmd("ACL SETUSER reader on >secret ~* +get"), ok());
+    let leader = site.leader();
+    let follower = &servers[leader % 3];
+    let mut consumers = Vec::from_iter((0..24).map(|it| {
+        let mut conn = follower.conn();
+        conn.send(&match it % 3 {
+            0 => format!("BLPOP q{it} 0"),
+            1 => format!("BLPOP q{it} other{it} 0"),
+            _ => format!("XREAD BLOCK 0 STREAMS q{it} 0"),
+        });
+        conn
+    }));
+    wait_for("all block", LIMIT, || {
+        follower.conn().cmd("INFO clients").text().contains("blocked_clients:24")
+    });
+    // The follower finds the elements when its grant has ended, and before the leader renews the grant.
+    follower.freeze();
+    let producers = Vec::from_iter((0..24).map(|it| {
+        let mut conn = servers[leader - 1].conn();
+        conn.send(&if it % 3 < 2 { format!("RPUSH q{it} x") } else { format!("XADD q{it} 1 f v") });
+        conn
+    }));
+    std::thread::sleep(Duration::from_millis(1600));
+    follower.thaw();
+    for (at, consumer) in consumers.iter_mut().enumerate() {
+        let reply = consumer.read();
+        assert!(matches!(reply, Value::Array(_)), "{at}: {reply:?}");
+    }
+    drop(producers);
+}
+
+#[test]
 fn a_node_without_a_standby_outlasts_a_lease_that_ends_before_its_reply() {
     const BUSY: &str =
         "local function now() local t = redis.call('time') return t[1] * 1e3 + t[2] / 1e3 end

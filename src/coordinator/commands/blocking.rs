@@ -305,16 +305,21 @@ impl Waiting {
     /// Tries the request. `watched` is empty at the first attempt. Returns the reply, if there is one.
     async fn attempt(&mut self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
         if !watched.is_empty() {
-            while self.is_held() {
+            let (server, args) = (self.router.server(), self.blocked.request.args());
+            let permission = loop {
+                if !self.is_held()
+                    && let Some(permission) = server.reauthorize(&self.client, self.found.id, args)
+                {
+                    break permission;
+                }
                 if self.is_over() || self.ends_at.is_some_and(|end| end <= Instant::now()) {
                     return None;
                 }
                 drop(timeout(POLL, self.router.table_changed()).await);
-            }
+            };
             // The time for which the client was blocked does not count as latency.
             self.caller.started = Timestamp::now();
-            let (server, args) = (self.router.server(), self.blocked.request.args());
-            if let Err(error) = server.reauthorize(&self.client, self.found.id, args) {
+            if let Err(error) = permission {
                 self.tried = self.caller.started;
                 return Some(encode_error(&error));
             }

@@ -235,10 +235,13 @@ impl Purge {
         {
             return Ok(false);
         }
-        if metadata::is_in_doubt(server, call.session)
-            && let Some(error) = metadata::refusal(server, call.session, found)
-        {
-            return Err(error);
+        if metadata::is_in_doubt(server, call.session) {
+            if metadata::postpone(server, call.session, found, args) {
+                return Ok(false);
+            }
+            if let Some(error) = metadata::refusal(server, call.session, found) {
+                return Err(error);
+            }
         }
         let started = Timestamp::now();
         let mut inner = Call {

@@ -103,17 +103,22 @@ impl Server {
             .map_err(|denial| self.deny(denial, (user, client), (id, args), context))
     }
 
-    /// Checks a blocked request again, before it is served.
+    /// Checks a blocked request again, before it is served. Returns `None` if the request must wait for an election,
+    /// because only the next leader can confirm the cluster's users.
     pub(crate) fn reauthorize(
         &self,
         client: &Client,
         id: u16,
         args: Args<'_>,
-    ) -> Result<(), Error> {
+    ) -> Option<Result<(), Error>> {
         if self.metadata.is_in_doubt() && !client.connection_state.is_coordinator() {
-            return Err(crate::state::IN_DOUBT);
+            let waits = self.process.is_server()
+                && !self.is_stopping()
+                && self.expects_renewal(self.metadata.granted_until_ms());
+            return (!waits).then_some(Err(crate::state::IN_DOUBT));
         }
-        client.user().map_or(Ok(()), |user| self.authorize((&user, client), (id, args), "toplevel"))
+        let Some(user) = client.user() else { return Some(Ok(())) };
+        Some(self.authorize((&user, client), (id, args), "toplevel"))
     }
 
     #[cold]

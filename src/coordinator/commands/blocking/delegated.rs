@@ -99,10 +99,14 @@ impl Waiting {
     /// node knew, the elements go back.
     async fn deliver(&self, reply: Bytes) -> Bytes {
         let (server, args) = (self.router.server(), self.blocked.request.args());
-        let refusal = match server.reauthorize(&self.client, self.found.id, args) {
-            _ if self.client.is_killed() || self.client.has_left() => Bytes::new(),
-            Err(error) => encode_error(&error),
-            Ok(()) => return reply,
+        let refusal = loop {
+            match server.reauthorize(&self.client, self.found.id, args) {
+                _ if self.client.is_killed() || self.client.has_left() => break Bytes::new(),
+                Some(Err(error)) => break encode_error(&error),
+                Some(Ok(())) => return reply,
+                None => {}
+            }
+            sleep(POLL).await;
         };
         let Some(request) = inverse(args, &reply) else {
             // A moved element stays in its target, and a delivered entry stays pending.
