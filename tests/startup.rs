@@ -295,7 +295,11 @@ fn unix_sockets() {
         let mut monitor = Conn::unix(path);
         assert_eq!(monitor.cmd("MONITOR"), Value::Simple("OK".into()));
         assert_eq!(Conn::unix(path).cmd("GET k").text(), "v");
-        let line = monitor.read().text();
+        let mut line = monitor.read().text();
+        // The node also shows the commands with which the coordinator opens its TCP connections.
+        while !line.contains("\"GET\"") {
+            line = monitor.read().text();
+        }
         let expected = format!(" [0 unix:{}] \"GET\" \"k\"", path.display());
         assert!(line.ends_with(&expected), "{line}");
     }

@@ -160,6 +160,11 @@ impl Client {
         self.stream.shutdown(Shutdown::Write).unwrap();
     }
 
+    /// Resets the connection, as the death of the client's process can.
+    pub(super) fn reset(self) {
+        socket2::SockRef::from(&self.stream).set_linger(Some(Duration::ZERO)).unwrap();
+    }
+
     /// Returns the next reply, with line ends replaced by spaces.
     pub(super) fn reply(&mut self) -> String {
         self.reply_within(Duration::from_secs(20)).expect("a reply")

@@ -58,7 +58,7 @@ fn a_write_that_waits_for_its_slot_outlives_its_client() {
         client.send(&["SET k 1"]);
         let listed = format!("CLIENT LIST ID {id}");
         wait_for("the write waits", || other.ask(&listed).contains("cmd=set"));
-        assert_eq!(other.ask(&format!("CLIENT KILL ID {id}")), ":1");
+        client.reset();
         wait_for("the client is gone", || !other.ask(&listed).contains("cmd="));
         bench.give("k", Some(1));
         bench.fakes[1].received("SET k 1");
