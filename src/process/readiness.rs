@@ -214,7 +214,8 @@ async fn functions_known(coordinator: &Arc<Server>) {
     }
 }
 
-/// Returns whether a node is an owner, a standby in sync, or a standby that no owner needs.
+/// Returns whether a node is an owner, a standby in sync, or a standby that no owner needs. After a restart on other
+/// ports, the table has an owner's former address for a moment, and commands could not name the owner by that address.
 fn has_its_place(table: &ClusterTable, node: &Server) -> bool {
     let Some(cluster) = node.member() else { return true };
     let id = cluster.id;
@@ -222,6 +223,8 @@ fn has_its_place(table: &ClusterTable, node: &Server) -> bool {
         table.is_standby(id, &cluster.address, node.config.number_of(Setting::Standby) != 0)
             && table.members.values().all(|owner| table.is_protected(owner.id))
     };
-    table.number(id).is_some()
-        || table.stream_to(id).map_or_else(is_spare, |(_, stream)| stream.is_in_sync)
+    match table.member(id) {
+        Some(owner) => owner.address == cluster.address,
+        None => table.stream_to(id).map_or_else(is_spare, |(_, stream)| stream.is_in_sync),
+    }
 }
