@@ -73,9 +73,8 @@ class Machines:
     def restart(self, address: str) -> None:
         """Starts a server with its old command line and folder."""
         folder, (machine, argv) = self.folder / address, self.commands[address]
-        env = {name: value for name, value in os.environ.items() if not name.startswith("LARDER_")}
         with self.on(machine), (folder / "log").open("ab") as log:
-            process = subprocess.Popen(argv, cwd=folder, env=env, stdout=log, stderr=log)
+            process = subprocess.Popen(argv, cwd=folder, stdout=log, stderr=log)
         self.processes[address] = self.stack.enter_context(process)
         self.stack.callback(process.kill)
 

@@ -114,7 +114,6 @@ class Server:
 
     def launch(self):
         """Starts the process."""
-        env = {k: v for k, v in os.environ.items() if not k.startswith("LARDER_")}
         with self.log.open("wb") as log:
             self.began = time.monotonic()
             # The process has its own session, so Ctrl-C only reaches the runner, which then stops the servers itself.
@@ -124,7 +123,6 @@ class Server:
                 stdout=log,
                 stderr=log,
                 cwd=self.log.parent,
-                env=env,
                 start_new_session=True,
             )
 
