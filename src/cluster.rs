@@ -194,9 +194,9 @@ pub use follower::{Follower, Route};
 pub(crate) use handle::Errand;
 pub use handle::{ClusterHandle, Contact, INTERNAL_USER, Order};
 pub use lease::clock::now_ms;
-pub(crate) use lease::clock::set_skips_pauses;
 #[cfg(test)]
 pub(crate) use lease::clock::simulate_ms;
+pub(crate) use lease::clock::{set_skips_pauses, skips_pauses};
 pub use lease::fence::{Fence, Refusal};
 pub use lease::fences::{Entered, Fences};
 pub use lease::{Action as NodeAction, Identity, Lease, capacity};

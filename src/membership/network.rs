@@ -9,6 +9,7 @@ mod discovery;
 mod drivers;
 mod failure_log;
 mod in_process;
+mod keep_alive;
 mod muxer;
 mod pacing;
 mod preface;
@@ -388,8 +389,8 @@ impl Network {
     fn disconnect_silent(&mut self) {
         let asleep =
             std::mem::replace(&mut self.checked, Instant::now()).elapsed() >= SILENCE_MAX / 2;
-        if asleep {
-            // This process was paused itself.
+        // This process was paused itself. Or it is a lone server, whose coordinator is silent only for lack of CPU time.
+        if asleep || crate::cluster::skips_pauses() {
             self.contacts.values_mut().for_each(|contact| contact.heard = Instant::now());
         }
         let is_large = self.is_large();

@@ -77,6 +77,16 @@ fn a_restart_gives_clients_no_error_that_redis_would_not() {
 
 #[test]
 fn a_pause_fails_no_request() {
+    pause_under_requests(Duration::from_secs(4));
+}
+
+/// Members close connections that have been unused for 20 s.
+#[test]
+fn a_long_pause_fails_no_request() {
+    pause_under_requests(Duration::from_secs(22));
+}
+
+fn pause_under_requests(pause: Duration) {
     let site = Site::new();
     let server = site.alone("--dir data");
     let [mut conn, mut blocked, mut watching, mut subscriber] = [(); 4].map(|()| server.conn());
@@ -87,7 +97,7 @@ fn a_pause_fails_no_request() {
     blocked.send("BLPOP queue 0");
     server.freeze();
     conn.send_all(&["INCR b", "EXISTS a b", "RPUSH queue job", "PUBLISH news awake"]);
-    std::thread::sleep(Duration::from_secs(4));
+    std::thread::sleep(pause);
     server.thaw();
     assert_eq!([(); 4].map(|()| conn.read().int()), [3, 2, 1, 1]);
     assert_eq!(blocked.read().items()[1].text(), "job");

@@ -7,6 +7,9 @@
 //! from the end of that time.
 //!
 //! Leases expire in real time regardless. So the authority can only wait longer before it takes slots away.
+//!
+//! The members of a lone server are threads of the authority's own process. They can be silent only while the process
+//! gets too little CPU time, in gaps of any length. So their silence does not count at all.
 
 use super::super::rules::{LEASE_MS, RETURN_MS, STALL_MS, STEP_MS};
 use super::super::table::NodeId;
@@ -20,6 +23,8 @@ pub(super) struct Pause {
     end_ms: u64,
     /// When members that stay away start to count as lost.
     over_ms: u64,
+    /// All members belong to the authority's process.
+    is_alone: bool,
 }
 
 impl Pause {
@@ -30,7 +35,7 @@ impl Pause {
 
     /// Creates the state of an authority that starts, and gives members until `begin_ms` to send heartbeats.
     pub(super) fn new(now_ms: u64, begin_ms: u64) -> Self {
-        Pause { last_ms: now_ms, end_ms: 0, over_ms: begin_ms }
+        Pause { last_ms: now_ms, end_ms: 0, over_ms: begin_ms, is_alone: false }
     }
 
     /// Returns whether members have had enough time to return after the last start or gap.
@@ -45,11 +50,21 @@ impl Pause {
 }
 
 impl<T: TableAuthority> Authority<T> {
+    /// Sets whether this is the authority of a lone server.
+    pub(crate) fn set_alone(&mut self, is_alone: bool) {
+        self.pause.is_alone = is_alone;
+    }
+
     /// Detects that this process was paused. Every call has to start with this, because the first event after a gap may
     /// be a heartbeat or a closed connection as well as a tick.
     pub(super) fn catch_up(&mut self, now_ms: u64) {
         let gap_ms = now_ms.saturating_sub(self.pause.last_ms);
         self.pause.last_ms = self.pause.last_ms.max(now_ms);
+        if self.pause.is_alone {
+            for peer in self.peers.values_mut().filter(|peer| peer.is_connected) {
+                peer.quiet_from_ms = peer.quiet_from_ms.max(now_ms);
+            }
+        }
         if gap_ms < STALL_MS {
             return;
         }

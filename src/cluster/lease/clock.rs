@@ -89,7 +89,8 @@ pub(crate) fn set_skips_pauses(skips: bool) {
     CLOCK.skip_pauses_from(if skips { boot_ms() } else { NEVER });
 }
 
-pub(super) fn skips_pauses() -> bool {
+/// Returns whether this process is a server that is alone.
+pub(crate) fn skips_pauses() -> bool {
     CLOCK.check_ms.load(SeqCst) != NEVER
 }
 

@@ -140,6 +140,7 @@ impl AuthorityState {
     /// Tells the authority the settings in force.
     pub(super) fn configure(&mut self, server: &Server) {
         let config = &server.config;
+        self.authority.set_alone(server.process.is_alone());
         self.authority.set_awaits_saves(server.process.has_log_or_standby());
         let resume_ms = config.number_of(Setting::ResumeTimeout) * 1000;
         self.authority.set_timeouts(config.number_of(Setting::ClusterNodeTimeout), resume_ms);

@@ -3,6 +3,7 @@
 
 use super::affiliation::Own;
 use super::in_process::InProcess;
+use super::keep_alive::KeepAlive;
 use super::muxer::Yamux;
 use super::preface::Preface;
 use super::socket::{NewPorts, Socket};
@@ -52,6 +53,7 @@ pub(super) struct Behaviour {
     pub(super) kad: kad::Behaviour<kad::store::MemoryStore>,
     pub(super) identify: identify::Behaviour,
     pub(super) rpc: cbor::Behaviour<SentRequest, SentAnswer>,
+    keep_alive: KeepAlive,
 }
 
 /// Creates a swarm that does not listen yet. `pending` limits connections whose other end has not proved the key.
@@ -144,5 +146,6 @@ fn behaviour(pair: &Keypair, kind: Kind) -> Behaviour {
         identify: identify::Behaviour::new(identify),
         rpc: cbor::Behaviour::with_codec(codec, rpc_protocols(), rpc),
         limits: connection_limits::Behaviour::new(limits),
+        keep_alive: KeepAlive,
     }
 }

@@ -34,6 +34,19 @@ fn after_a_pause_nobody_is_lost_until_it_stays_silent() {
 }
 
 #[test]
+fn silence_counts_only_from_when_a_server_is_no_longer_alone() {
+    let mut tester = Tester::with_two();
+    tester.authority.set_alone(true);
+    tester.pass(BEGIN..THAWED, 0..0);
+    assert_eq!((tester.members(), tester.authority.down.len()), (2, 0));
+    tester.authority.set_alone(false);
+    tester.pass(THAWED..THAWED + SILENT_MS - 50, 0..0);
+    assert_eq!(tester.members(), 2);
+    tester.write(THAWED + SILENT_MS);
+    assert_eq!(tester.members(), 0);
+}
+
+#[test]
 fn after_a_pause_a_connection_that_is_closed_proves_nothing() {
     // Both nodes closed connections that were not answered. That is the first event after the pause.
     let mut tester = Tester::with_two();
