@@ -60,11 +60,17 @@ restore_policy() {
 
 # need_programs PROGRAM[:PACKAGE]...
 need_programs() {
-    local one missing=()
-    for one; do
-        command -v "${one%:*}" >/dev/null || missing+=("${one#*:}")
+    local one missing
+    # Twice, because a package may displace one from backports, as qemu-system-x86 does with qemu-utils.
+    for _ in 1 2; do
+        missing=()
+        hash -r
+        for one; do
+            command -v "${one%:*}" >/dev/null || missing+=("${one#*:}")
+        done
+        [ ${#missing[@]} != 0 ] || return 0
+        install_packages "${missing[@]}"
     done
-    [ ${#missing[@]} = 0 ] || install_packages "${missing[@]}"
 }
 
 # has_venv FOLDER REQUIREMENTS: tells whether a Python environment has the versions that the file names.
