@@ -3,7 +3,8 @@
 usage: benchmarks/run --only large [SERVERS...]
 
 Each machine is a `larder server --replicas 1` at an address of the loopback network, so all share the cores of this one.
-The voters get precedence, which needs root: a fair share would be a hundredth of what a leader has on its own machine."""
+The voters get precedence, which needs root: a fair share would be a hundredth of what a leader has on its own machine.
+By default, 3 and 18 servers run. --long adds 30, whose heartbeats alone take all the time of two slow cores."""
 
 import contextlib
 import json
@@ -193,7 +194,7 @@ def main(job: Job) -> None:
     """Prints the table."""
     if not all(word.isdigit() and int(word) in range(ZONES, 250, ZONES) for word in job.words):
         raise BenchError("give each number of servers as a multiple of 3, below 250")
-    counts, columns = [int(word) for word in job.words] or job.size([3], [3, 30], [3, 12, 30]), []
+    counts, columns = [int(word) for word in job.words] or job.size([3], [3, 18], [3, 18, 30]), []
     for count in counts:
         with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
             columns.append(measure(Cluster(stack, job.larder, Path(folder), count)))
