@@ -4,7 +4,7 @@ usage: benchmarks/run --only large [SERVERS...]
 
 Each machine is a `larder server --replicas 1` at an address of the loopback network, so all share the cores of this one.
 The voters get precedence, which needs root: a fair share would be a hundredth of what a leader has on its own machine.
-By default, 3 and 18 servers run. --long adds 30, whose heartbeats alone take all the time of two slow cores."""
+By default, 3 and 18 servers run. --long adds 30, which overload two slow cores."""
 
 import contextlib
 import json
