@@ -84,7 +84,7 @@ pub struct Lease {
     promotion: Option<u64>,
     /// The epoch that began the tenure of this process; 0 if it has none.
     basis: Epoch,
-    /// The same, if it has had one before. Another process may have used the tickets of older slots.
+    /// The epoch in which the member began without keys, or 0. Another process may have used the tickets of older slots.
     readmitted: Epoch,
     /// Whether the file that it has begun with is to be loaded, or why not, once a table has told.
     verdict: Option<Result<(), &'static str>>,
@@ -294,7 +294,7 @@ impl Lease {
         let duty = self.duty();
         let last = std::mem::replace(&mut self.table, table);
         self.follow_pairs(&last, &duty);
-        self.follow_tenure();
+        self.follow_tenure(&last);
         if self.promotion.is_some() {
             return;
         }
@@ -387,6 +387,7 @@ impl Lease {
 
 #[cfg(test)]
 mod tests {
+    use super::super::failover::pairs::{Duty, Heritage, Stream};
     use super::super::table::Member;
     use super::fence::Refusal;
     use super::*;
@@ -486,6 +487,102 @@ mod tests {
         // A request that started under the old fence has only the time that this had.
         lease.grant(1200, &Grant { update: None, ..grant(1100, &second) });
         assert!(lease.fence().holds(1600) && !fence.holds(1600));
+    }
+
+    /// Returns a table of epoch 3 in which another node owns slots, and one of epoch 4 in which this node, its standby,
+    /// has taken over.
+    fn takeover(has_tenures: bool) -> [ClusterTable; 2] {
+        let member = |id| Member { id, address: "h:1".to_owned(), capacity: 1 };
+        let mut paired = ClusterTable { epoch: 3, ..ClusterTable::default() };
+        let number = paired.admit(member(NodeId([2; 20])));
+        paired.set_owner(0..100, Some(number));
+        let stream = Stream {
+            number: 3,
+            standby: member(ME),
+            is_in_sync: true,
+            is_switching: false,
+            owner_incarnation: 1,
+            standby_incarnation: 5,
+            standby_saves: false,
+            standby_logs: false,
+        };
+        paired.set_stream(number, Some(stream));
+        if has_tenures {
+            paired.begin_tenure(number, (1, false, false), 0);
+        }
+        let mut promoted = ClusterTable { epoch: 4, ..paired.clone() };
+        promoted.promote(number, member(ME), 3, false);
+        if has_tenures {
+            promoted.begin_tenure(number, (5, false, false), 3);
+        }
+        [paired, promoted]
+    }
+
+    /// A table that admits this process without keys.
+    fn admitted_empty(last: &ClusterTable, epoch: Epoch) -> ClusterTable {
+        let mut table = ClusterTable { epoch, ..last.clone() };
+        table.begin_tenure(0, (5, false, false), 0);
+        table
+    }
+
+    #[test]
+    fn a_standby_drops_its_keys_if_another_process_has_served_since_the_takeover() {
+        let [paired, promoted] = takeover(true);
+        for has_seen_takeover in [false, true] {
+            let mut lease = lease();
+            lease.grant(0, &grant(0, &paired));
+            if has_seen_takeover {
+                lease.grant(10, &grant(10, &promoted));
+                assert_eq!(lease.duty(), Duty::Promote { stream: 3 });
+            }
+            let actions = lease.grant(20, &grant(20, &admitted_empty(&promoted, 9)));
+            assert_eq!(lease.duty(), Duty::Serve);
+            assert_eq!(to_drop(actions), Some(Vec::from_iter(0..100)));
+        }
+    }
+
+    #[test]
+    fn a_standby_takes_over_while_the_feature_level_is_raised() {
+        let ([paired, promoted], mut lease) = (takeover(false), lease());
+        lease.grant(0, &grant(0, &paired));
+        let raised = admitted_empty(&promoted, 5);
+        for epoch in [5, 6] {
+            lease.grant(10, &grant(10, &ClusterTable { epoch, ..raised.clone() }));
+            assert_eq!(lease.duty(), Duty::Promote { stream: 3 });
+        }
+    }
+
+    #[test]
+    fn keeps_no_copied_keys_of_slots_that_another_process_has_served() {
+        let ([paired, promoted], mut lease) = (takeover(true), lease());
+        lease.grant(0, &grant(0, &paired));
+        let mut later = ClusterTable { epoch: 5, ..promoted };
+        later.take(0..100, Some(0));
+        later.epoch = 6;
+        later.set_owner(0..100, Some(0));
+        let actions = lease.grant(10, &grant(10, &admitted_empty(&later, 9)));
+        // The epoch 5 would keep the keys of that handover.
+        assert!(
+            matches!(actions.last(), Some(Action::Settle(9, runs)) if runs[..] == [(0..100, 0)])
+        );
+    }
+
+    #[test]
+    fn an_heir_keeps_no_copied_keys_from_before_its_member_began_empty() {
+        let ([mut paired, _], mut lease) = (takeover(true), lease());
+        paired.take(0..100, Some(0));
+        paired.epoch = 4;
+        paired.set_owner(0..100, Some(0));
+        let mut paired = admitted_empty(&paired, 5);
+        lease.grant(0, &grant(0, &paired));
+        paired.epoch = 6;
+        paired.promote(0, Member { id: ME, address: "h:1".to_owned(), capacity: 1 }, 3, false);
+        paired.begin_tenure(0, (5, false, false), 3);
+        lease.grant(10, &grant(10, &paired));
+        let actions = lease.promote(10, Heritage::default());
+        let is_void =
+            |it: &Action| matches!(it, Action::Settle(6, runs) if runs[..] == [(0..100, 0)]);
+        assert!(actions.iter().any(is_void), "{actions:?}");
     }
 
     #[test]

@@ -106,6 +106,10 @@ impl Lease {
         if self.promotion.take().is_none() {
             return actions;
         }
+        if heritage.slots().is_empty() && self.rules.lineage {
+            // The last process may have been admitted empty, and have ended before it could drop its outdated tickets.
+            self.readmitted = self.table.tenure_of(self.identity.id).map_or(0, |it| it.origin);
+        }
         (self.held, self.report.kept) = (heritage.held, heritage.kept);
         self.publish(self.fence.until_ms(), &mut actions);
         let mut taken = Vec::new();
@@ -136,8 +140,14 @@ impl Lease {
         match *duty {
             Duty::Receive { stream, .. } | Duty::Promote { stream } => {
                 let takeover = table.number(id).and_then(|number| table.takeovers(number).last());
-                let is_heir =
-                    takeover.is_some_and(|it| it.stream == stream) || self.is_heir(table, stream);
+                // The takeover stays in the table after another process with this id has served the slots, so only
+                // the tenure shows that the keys are still valid. A takeover below feature level 2 has no tenure: the
+                // first one follows later, and names no stream.
+                let is_unchanged = [0, table.admission_of(id)].contains(&self.basis);
+                let predates_tenures =
+                    !last.has_tenures() || self.promotion.is_some() && is_unchanged;
+                let is_heir = self.is_heir(table, stream)
+                    || predates_tenures && takeover.is_some_and(|it| it.stream == stream);
                 self.promotion = is_heir.then_some(stream);
             }
             // Its standby may have changed the keys, under the same `since`.

@@ -184,8 +184,8 @@ impl Lease {
         tenure.is_some_and(|it| (it.incarnation, it.heir_of) == (self.identity.incarnation, of))
     }
 
-    /// Notices that a new table has begun or ended the tenure of this process.
-    pub(super) fn follow_tenure(&mut self) {
+    /// Notices that the table after the `last` one has begun or ended the tenure of this process.
+    pub(super) fn follow_tenure(&mut self, last: &ClusterTable) {
         if let Some(brought) = self.report.provenance.take() {
             (self.promotion, self.verdict) = (Some(brought.basis), None);
             self.report.is_loaded = false;
@@ -195,9 +195,12 @@ impl Lease {
             self.promotion = Some(copy.basis);
         }
         let since = self.table.tenure_of(self.identity.id).map_or(0, |tenure| tenure.since);
-        let last = std::mem::replace(&mut self.basis, since);
-        // Without a tenure so far, it has either no keys, or has had them since before the feature level was raised.
-        if ![0, since].contains(&last) && self.rules.lineage {
+        let last_since = std::mem::replace(&mut self.basis, since);
+        // A member without a tenure so far has had its keys since before the feature level was raised. Any other node
+        // may have missed the tenure of another process with its id, which has outdated the keys that were copied here.
+        let was_no_member = last.has_tenures() && last.number(self.identity.id).is_none();
+        let starts_empty = last_since != 0 || was_no_member && self.promotion.is_none();
+        if since != last_since && starts_empty && self.rules.lineage {
             (self.held, self.report.kept, self.readmitted) = (SlotRuns::new(0), Vec::new(), since);
         }
     }
