@@ -163,7 +163,9 @@ pub(super) fn ignored(mut command: &Command, mut matches: &ArgMatches) -> Vec<St
         if let Some(flag) = flag_of(name) {
             let source = matches.value_source(flag.get_id().as_str());
             if matches!(source, None | Some(ValueSource::DefaultValue)) {
-                warnings.push(format!("`{path}` ignores {name}, which its command line excludes"));
+                warnings.push(format!(
+                    "`{path}` ignores {name}, because a flag on its command line overrides it"
+                ));
             }
         } else if name == "LARDER_PASSWORD"
             && path == "larder server"

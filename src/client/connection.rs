@@ -139,7 +139,10 @@ impl Connection {
                     bail!("could not log in at {}: {refusal}", self.addr);
                 }
                 // Like redis-cli, continue if the server does not need a password.
-                remark(&format!("{} has no password: continuing without one", self.addr));
+                static REMARKED: std::sync::Once = std::sync::Once::new();
+                REMARKED.call_once(|| {
+                    remark(&format!("{} has no password: continuing without one", self.addr))
+                });
             }
         } else {
             self.try_password_of_redis_cli()?;

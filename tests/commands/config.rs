@@ -210,7 +210,7 @@ fn config_set_takes_what_redis_takes() {
                     _ if name.starts_with("shutdown-on")
                         || ["save", "appendonly"].contains(&name.as_str()) =>
                     {
-                        "without --snapshot-dir"
+                        "without --dir or --snapshot-dir"
                     }
                     _ => "",
                 };
@@ -254,8 +254,12 @@ fn what_is_not_there_is_not_promised() {
     on_both(|server| {
         let mut conn = server.conn();
         for (name, value, reason) in [
-            ("appendonly", "yes", "this cache keeps nothing on disk without --snapshot-dir"),
-            ("save", "3600 1", "this cache keeps nothing on disk without --snapshot-dir"),
+            (
+                "appendonly",
+                "yes",
+                "this cache keeps nothing on disk without --dir or --snapshot-dir",
+            ),
+            ("save", "3600 1", "this cache keeps nothing on disk without --dir or --snapshot-dir"),
             ("replicaof", "127.0.0.1 6379", "can't set immutable config"),
             ("locale-collate", "de_DE", "texts are compared byte by byte: use the locale C"),
             ("tls-port", "6380", "a change of tls-port needs a restart"),

@@ -119,6 +119,9 @@ fn an_ignored_variable_gets_a_warning() {
     node.kill();
     let log = node.last_words();
     assert!(log.contains("ignores LARDER_PASSWORD; did you mean LARDER_REQUIREPASS?"), "{log}");
-    assert!(log.contains("ignores LARDER_PORT, which its command line excludes"), "{log}");
+    assert!(
+        log.contains("ignores LARDER_PORT, because a flag on its command line overrides it"),
+        "{log}"
+    );
     assert!(!log.contains("sesame") && !log.contains("LARDER_TIMEOUT"), "{log}");
 }

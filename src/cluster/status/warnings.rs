@@ -168,8 +168,8 @@ impl Warning {
         let advice = if alone.clone().all(|pair| pair.state == "filling") {
             "wait until the keys are copied, or see the owner's log"
         } else if all.spare.is_empty() {
-            "start the node that is down, or another one with --standby; give each `larder server` --replicas 1, and remove one \
-             that is gone for good by `larder cluster leave`"
+            "start what is down, or remove it with `larder cluster leave` if it is gone for good. If nothing is down, \
+             give each `larder server` --replicas 1, or start a `larder node` with --standby"
         } else {
             "if that lasts, check that the feature level is at least 1, and that the spare standby has over half the \
              maxmemory of the owner, and a port that the owner can reach"

@@ -182,7 +182,10 @@ fn apply(
     if let Some((param, _)) =
         changes.iter().find(|(param, value)| config.lacks_snapshot_dir(param, value))
     {
-        return Err(failed(param.name, "this cache keeps nothing on disk without --snapshot-dir"));
+        return Err(failed(
+            param.name,
+            "this cache keeps nothing on disk without --dir or --snapshot-dir",
+        ));
     }
     if let Some((param, _)) = changes.iter().find(|(param, _)| param.is_of_tls()) {
         config.reload_tls(&changes).map_err(|reason| failed(param.name, &reason))?;

@@ -7,7 +7,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 
 const NO_DIRECTORY: Error = Error::new(
-    "ERR this cache keeps nothing on disk: start its servers or nodes with --snapshot-dir",
+    "ERR this cache keeps nothing on disk: start its servers with --dir, or its nodes with --snapshot-dir",
 );
 
 /// Returns whether a server is a node that has a place for a snapshot.

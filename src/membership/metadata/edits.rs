@@ -126,9 +126,9 @@ fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String>
     let saves =
         find(name.as_bytes()).is_some_and(|param| Setting::Save.is(param)) && !value.is_empty();
     match roll.node_without_snapshots().filter(|_| saves || logs) {
-        Some(node) => {
-            Err(format!("this cache keeps nothing on disk without --snapshot-dir (node {node})"))
-        }
+        Some(node) => Err(format!(
+            "this cache keeps nothing on disk without --dir or --snapshot-dir (node {node})"
+        )),
         None => Ok(()),
     }
 }
