@@ -3,7 +3,7 @@
 //! It runs the real coordinators, with openraft, their driver and their files, and the real leases of the nodes.
 //! Scheduling, clocks and the network are simulated, on one thread. A history depends only on its seed:
 //! `LARDER_GROUP_SEED=7 cargo test --lib coordinators_decide_as_one -- --nocapture` runs a single one and prints its
-//! log. `LARDER_GROUP_COUNT=10000` sets the number of histories, as in the gate; these take four minutes on two cores.
+//! log. `LARDER_GROUP_COUNT=10000` sets the number of histories, as in the long tier.
 //!
 //! Coordinators are killed, frozen, cut off, stopped in order, promoted and slowed down. One may lose its directory, or
 //! start with an older copy of it. Nodes restart, freeze and offer more memory, so that slots move; one has a standby.
