@@ -10,7 +10,7 @@ pub(super) const REFUSED: [(&str, &str, &str); 7] = [
     ("import-mode", "no", "remove the line: `larder import` holds back expiry by itself"),
     ("loadmodule", "", "there are no modules, but JSON, search and Bloom filters are built in, without options: remove the line if no application needs this one"),
     ("rdma-port", "0", "RDMA is not supported: remove the line, and use `port`"),
-    ("replicaof", "no one", "remove it: for a second copy of the keys, give the servers of a cluster `replicas 1`; to copy a server once, use `larder import`"),
+    ("replicaof", "no one", "remove the line: for a second copy of the keys, give the servers of a cluster `replicas 1`; to copy a server once, use `larder import`"),
     ("tls-auth-clients-user", "off", "certificates do not name users: remove the line, and let clients use AUTH"),
     ("unixsocketgroup", "", "remove the line, and give the socket's directory that group and the setgid bit"),
 ];
