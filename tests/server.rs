@@ -25,6 +25,7 @@ mod types;
 mod undo;
 mod zones;
 
+use crate::cluster::disks::SLOW_DISK;
 use crate::cluster::partition::{Side, enter, ip, three_machines};
 use crate::tools::{Output, run_within};
 use crate::util::{Conn, Server, Value, free_port, larder_of, ok, wait_for};
@@ -205,9 +206,14 @@ fn is_calm(status: &Json) -> bool {
         && status["status"]["planned"] == 0
 }
 
+/// Returns the server's log without the warnings of a slow disk, which depend on what else the test machine writes.
+fn log_without_slow_disk(server: &Server) -> String {
+    server.stderr().split_inclusive('\n').filter(|line| !line.contains(SLOW_DISK)).collect()
+}
+
 #[track_caller]
 fn assert_no_warning(server: &Server) {
-    let log = server.stderr();
+    let log = log_without_slow_disk(server);
     assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
 }
 

@@ -11,6 +11,9 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+/// Words of the warning that a voter logs after a slow write.
+pub const SLOW_DISK: &str = "the disk of the data directory is slow";
+
 #[test]
 #[ignore = "needs mounts: tests/run"]
 fn a_leader_with_a_full_disk_costs_no_write() {
@@ -99,6 +102,7 @@ fn slow_disks_stop_only_changes() {
         super::standbys::in_sync(&mut restarted).iter().any(|pair| pair.1 == standby)
     });
     assert_eq!(wait_voters(&cluster, 3, None), leader);
+    cluster.coordinators[leader].wait_logged(&["WARN", SLOW_DISK]);
     for node in &cluster.nodes[..2] {
         assert!(
             !node.server.stderr().contains("nothing has been served"),

@@ -172,7 +172,8 @@ def check_cluster(title, servers):
     first.store_keys()
     assert first.ask("sentinel", "get-master-addr-by-name", "mymaster").split()[0] in hosts
     logs = run("cat", *(WORK / f"{server.name}.log" for server in servers))
-    assert "WARN" not in logs, logs
+    # The speed of the disk depends on what else the test machine writes.
+    assert all("the disk of the data directory is slow" in line for line in logs.splitlines() if "WARN" in line), logs
 
     print(f"{title}: a rolling update")
     for server in reversed(servers):

@@ -13,7 +13,7 @@ fn a_start_prints_a_few_lines_and_a_stop_keeps_the_keys() {
     for text in [release, "Connect with: redis-cli", "Memory for keys", "new/data: snapshots"] {
         assert!(said.contains(text), "{text}: {said}");
     }
-    assert_eq!(server.stderr(), "");
+    assert_eq!(log_without_slow_disk(&server), "");
     let status = site.run(&format!("cluster status {}", server.addr)).ok();
     assert!(status.find(release) < status.find("member") && status.contains(release), "{status}");
     store(&mut server.conn(), 1000);
