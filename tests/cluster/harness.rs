@@ -206,6 +206,15 @@ impl Member {
         *self = Member::start(&self.program.clone(), self.args.clone());
     }
 
+    /// Starts a second process with this member's id, at other addresses and in the new directory `data`.
+    pub fn start_copy(&self, data: &str) -> Member {
+        let copied = Command::new("cp").args(["-R", &self.data, data]).status().unwrap();
+        assert!(copied.success());
+        let mut args = self.args.clone();
+        (args[1], args[3], args[7]) = (free_addr(), free_addr(), data.to_owned());
+        Member::start(&self.program, args)
+    }
+
     /// Empties the directory of a member that has ended.
     pub fn remove_data(&self) {
         std::fs::remove_dir_all(&self.data).unwrap();

@@ -62,6 +62,17 @@ fn known_variables_are_for_every_command() {
 }
 
 #[test]
+fn a_command_with_several_connections_warns_once_of_a_needless_password() {
+    let (up, folder) = (Server::up(&[]), tempfile::tempdir().unwrap());
+    let file = folder.path().join("backup").display().to_string();
+    for command in ["backup", "restore"] {
+        let output = with(&[command, &file, &up.addr], "LARDER_PASSWORD", "sesame");
+        assert_eq!(output.code, Some(0), "{output:#?}");
+        assert_eq!(output.err.matches("has no password").count(), 1, "{output:#?}");
+    }
+}
+
+#[test]
 fn a_password_that_nobody_asks_for_is_a_warning() {
     let redis = Server::redis(&[]);
     crate::tools::on_both(|larder_server| {

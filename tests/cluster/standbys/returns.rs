@@ -1,9 +1,11 @@
 //! Owners and standbys that fail and come back.
 
 use super::counters::Counters;
-use super::{pairs, standby_of, start};
-use crate::cluster::harness::AGREE;
+use super::{add_standby, pairs, standby_of, start};
+use crate::cluster::disks::slow_program;
+use crate::cluster::harness::{AGREE, Cluster, Home};
 use crate::util::{Value, ok, wait_for};
+use std::fs;
 
 #[test]
 fn an_owner_that_restarts_at_once_becomes_the_standby() {
@@ -47,6 +49,38 @@ fn a_thawed_owner_gives_up_its_keys_and_clients() {
     }
     super::switchover::switch(&cluster, 1);
     assert_eq!(cluster.conn().cmd("EXISTS k"), Value::Int(0));
+}
+
+#[test]
+fn a_thawed_standby_drops_its_keys_if_a_copy_has_served_in_its_place() {
+    let mut home = Home::new();
+    home.program = slow_program(home.path("").as_ref(), &home.program);
+    let mut cluster = Cluster::start_in(home, 1, 0);
+    add_standby(&mut cluster, &[]);
+    standby_of(&cluster, 0);
+    assert_eq!(cluster.conn().cmd("SET k old"), ok());
+
+    // The authority's disk hangs between the decision and its announcement, so the standby sleeps through its takeover.
+    let (slow, next_table) =
+        (cluster.home.path("slow"), format!("{}/table.new", cluster.authority().data));
+    fs::write(&slow, "hang").unwrap();
+    cluster.nodes[0].server.kill();
+    wait_for("the takeover is decided", AGREE, || {
+        fs::read_to_string(&next_table).is_ok_and(|table| table.contains("is_planned"))
+    });
+    let standby = &cluster.nodes[1];
+    standby.server.freeze();
+    fs::remove_file(slow).unwrap();
+    cluster.authority().wait_logged(&["a standby has taken over"]);
+
+    let copy = standby.start_copy(&cluster.home.path("copy"));
+    wait_for("the copy serves", AGREE, || copy.server.conn().cmd("SET k new") == ok());
+    // The authority would forget the takeover if the copy were killed.
+    copy.server.freeze();
+    cluster.authority().wait_logged(&[&copy.server.addr, "which is silent"]);
+    standby.server.thaw();
+    wait_for("the standby serves", AGREE, || standby.server.conn().cmd("SET other 1") == ok());
+    assert_eq!(standby.server.conn().cmd("EXISTS k"), Value::Int(0));
 }
 
 #[test]
