@@ -245,6 +245,10 @@ async fn review(server: Arc<Server>, store: Arc<Store>) {
             server.ledger.begun.notified().await;
         }
         sleep(REVIEW).await;
+        if server.member().is_some_and(|cluster| !cluster.has_lease()) {
+            // This node would refuse their next steps, and they keep their locks at other nodes for as long as they wait.
+            server.ledger.abort_waiting();
+        }
         for due in server.ledger.review(&server.config) {
             let mut session = Session::new(due.client.clone(), &server);
             session.stand_in(true);

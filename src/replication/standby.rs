@@ -34,6 +34,9 @@ use tokio::time::sleep;
 const STEPS_MAX: usize = 16;
 /// How long output waits for a stalled stream while the node has no lease. An election takes less.
 const LAPSE_MAX: Duration = Duration::from_millis(ELECTION_MAX_MS);
+/// The same for the replies to transactions across nodes. Most elections take less. A transaction keeps its locks at other
+/// nodes while it waits, so a lease and this time together must be shorter than the default `busy-reply-threshold`.
+const TRANSACTION_LAPSE_MAX: Duration = Duration::from_secs(2);
 const LAPSE_CHECK: Duration = Duration::from_millis(100);
 /// How long output counts as lost after its stream: it may stem from earlier requests.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -189,6 +192,9 @@ impl Task {
             sleep(LAPSE_CHECK).await;
             let has_lease = self.server.member().is_some_and(|cluster| cluster.has_lease());
             lapse = if has_lease { Duration::ZERO } else { lapse + LAPSE_CHECK };
+            if lapse >= TRANSACTION_LAPSE_MAX {
+                self.server.ledger.close_holding_links();
+            }
             if lapse >= LAPSE_MAX || !has_lease && self.server.lacks_quorum() {
                 self.outflow.give_up();
             }

@@ -347,3 +347,62 @@ fn a_machine_is_cut_off() {
         .join()
         .unwrap();
 }
+
+/// Cuts a server off from the leader, whose machine has its standby. Its primary then holds replies back, while its
+/// coordinator can still lock a key at the third machine. Checks that the clients of that machine get no error.
+fn lock_from_a_machine_without_leader(site: &Site, is_watching: bool) {
+    let (leader, status) = (site.leader(), site.status(1));
+    let pairs = status["standbys"]["pairs"].as_array().unwrap();
+    let is_on = |addr: &Json, number| addr.as_str().unwrap().starts_with(&site.host(number));
+    let exposed = pairs.iter().find(|it| is_on(&it["standby"], leader)).unwrap();
+    let cut = (1..=3).find(|&number| is_on(&exposed["owner"], number)).unwrap();
+    let third = 6 - leader - cut;
+    let [near, far] = [cut, third].map(|number| {
+        let owner = pairs.iter().map(|it| &it["owner"]).find(|it| is_on(it, number)).unwrap();
+        let mut node = Conn::tcp(owner.as_str().unwrap());
+        let mut unused = std::iter::repeat_with(|| fastrand::u64(..).to_string());
+        unused.find(|key| node.cmd(&format!("GET {key}")) == Value::Null).unwrap()
+    });
+    site.visit(third);
+    let mut healthy = Conn::tcp(&site.addr(third));
+    site.visit(cut);
+    let [mut doomed, mut writer] = [(); 2].map(|()| Conn::tcp(&site.addr(cut)));
+    // This opens the links for transactions.
+    assert_eq!(exec(&mut doomed, &near, &far), pair(1));
+    if is_watching {
+        assert_eq!(doomed.cmd(&format!("WATCH {near}")), ok());
+    }
+    let set_cut = |is_cut| {
+        site.set_dropped(leader, cut, is_cut);
+        site.set_dropped(cut, leader, is_cut);
+    };
+
+    set_cut(true);
+    if is_watching {
+        // The reply to the check of the watched key waits behind a write that the standby lacks.
+        writer.send(&format!("SET {{{near}}}other 1"));
+        doomed.send_all(&["MULTI", &format!("GET {far}"), "EXEC"]);
+    } else {
+        doomed.send_all(&["MULTI", &format!("INCR {near}"), &format!("INCR {far}"), "EXEC"]);
+    }
+    std::thread::sleep(Duration::from_millis(200));
+    assert_eq!(healthy.cmd(&format!("INCR {far}")), Value::Int(2));
+    assert_eq!(healthy.cmd(&format!("INCR {near}")), Value::Int(2));
+    set_cut(false);
+}
+
+#[test]
+#[ignore = "needs network namespaces: tests/run"]
+fn a_machine_is_cut_off_from_the_leader_while_it_holds_locks() {
+    let test = || {
+        for is_watching in [false, true] {
+            let site = Site::with_network();
+            // Locks that stay as long as other replies are held back would always exceed this threshold.
+            let flags = "--busy-reply-threshold 4700 --backend-timeout-ms 1000 --protected-mode no";
+            let _servers = site.three(flags);
+            lock_from_a_machine_without_leader(&site, is_watching);
+        }
+    };
+    // The thread ends on one of the machines.
+    std::thread::spawn(test).join().unwrap();
+}

@@ -4,6 +4,7 @@ use super::{command, script};
 use crate::cluster::slot_of;
 use crate::command::scripting::program::Catalog;
 use crate::command::{PredictedSession, flag, queued};
+use crate::coordinator::backend::handshake::within;
 use crate::coordinator::plan::transaction::{Origin, Step, Transaction};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::lane::{Lanes, answer};
@@ -15,6 +16,11 @@ use crate::state::transactions::ledger::Slots;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A watched key counts as changed if its node takes longer than this to reply. A node that is cut off from its standby
+/// and from the leader holds the reply back, and the locks of the EXEC would outlast the default `busy-reply-threshold`.
+const WATCH_CHECK_MAX: Duration = Duration::from_secs(3);
 
 /// A committed queue, with the replies of its nodes. `None` if a watched key has changed.
 pub(crate) type Executed = Option<(Transaction, Vec<NodeReply>)>;
@@ -118,10 +124,13 @@ impl Exec {
         let asked: Vec<_> =
             lanes.lanes.iter().map(|lane| lane.ask(proto, db, &request, 2)).collect();
         self.is_checked = true;
-        let mut has_changed = false;
-        for reply in asked {
-            has_changed |= !answer(reply).await.is_ok_and(|reply| reply == "*0\r\n");
-        }
-        has_changed
+        let replies = async {
+            let mut has_changed = false;
+            for reply in asked {
+                has_changed |= !answer(reply).await.is_ok_and(|reply| reply == "*0\r\n");
+            }
+            has_changed
+        };
+        within(WATCH_CHECK_MAX, replies).await.unwrap_or(true)
     }
 }

@@ -541,6 +541,22 @@ impl Ledger {
         })
     }
 
+    /// Closes the links whose replies are held back. Their coordinators then end or seal the branches at the other nodes.
+    pub(crate) fn close_holding_links(&self) {
+        let state = self.state.lock();
+        let clients = state.links.values().map(|link| &link.client);
+        clients.filter(|it| it.connection_state.is_holding()).for_each(|it| it.kill());
+    }
+
+    /// Aborts the branches that wait for locks.
+    pub(crate) fn abort_waiting(&self) {
+        self.change(|state| {
+            for id in state.select(|branch| branch.locked_ms.is_none()) {
+                state.end(id);
+            }
+        });
+    }
+
     /// Prepares for a fence: refuses locks that it does not cover, and aborts the branches that have such locks. Returns
     /// false while one of them is prepared, and so the fence must wait.
     pub(crate) fn admits(&self, fence: &Arc<Fence>, loses_slots: bool) -> bool {
