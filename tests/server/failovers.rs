@@ -357,7 +357,7 @@ fn lock_from_a_machine_without_leader(site: &Site, is_watching: bool) {
     let exposed = pairs.iter().find(|it| is_on(&it["standby"], leader)).unwrap();
     let cut = (1..=3).find(|&number| is_on(&exposed["owner"], number)).unwrap();
     let third = 6 - leader - cut;
-    let [near, far] = [cut, third].map(|number| {
+    let [near, unlocked, far] = [cut, cut, third].map(|number| {
         let owner = pairs.iter().map(|it| &it["owner"]).find(|it| is_on(it, number)).unwrap();
         let mut node = Conn::tcp(owner.as_str().unwrap());
         let mut unused = std::iter::repeat_with(|| fastrand::u64(..).to_string());
@@ -370,7 +370,12 @@ fn lock_from_a_machine_without_leader(site: &Site, is_watching: bool) {
     // This opens the links for transactions.
     assert_eq!(exec(&mut doomed, &near, &far), pair(1));
     if is_watching {
+        // This script takes its locks before the cut, and the watched key is checked after the cut.
+        const SLOW: &str = "local function now() local t = redis.call('time') return t[1] * 1e3 + t[2] / 1e3 end \
+            redis.call('mget', KEYS[1], KEYS[2]) local last = now() + 500 while now() < last do end";
         assert_eq!(doomed.cmd(&format!("WATCH {near}")), ok());
+        doomed.send_all(&["MULTI", &format!("EVAL \"{SLOW}\" 2 {near} {far}"), "EXEC"]);
+        std::thread::sleep(Duration::from_millis(100));
     }
     let set_cut = |is_cut| {
         site.set_dropped(leader, cut, is_cut);
@@ -380,8 +385,7 @@ fn lock_from_a_machine_without_leader(site: &Site, is_watching: bool) {
     set_cut(true);
     if is_watching {
         // The reply to the check of the watched key waits behind a write that the standby lacks.
-        writer.send(&format!("SET {{{near}}}other 1"));
-        doomed.send_all(&["MULTI", &format!("GET {far}"), "EXEC"]);
+        writer.send(&format!("SET {unlocked} 1"));
     } else {
         doomed.send_all(&["MULTI", &format!("INCR {near}"), &format!("INCR {far}"), "EXEC"]);
     }
