@@ -246,7 +246,7 @@ async fn review(server: Arc<Server>, store: Arc<Store>) {
         }
         sleep(REVIEW).await;
         if server.member().is_some_and(|cluster| !cluster.has_lease()) {
-            // This node would refuse their next steps, and they keep their locks at other nodes for as long as they wait.
+            // A waiting transaction keeps its locks at other nodes, and this node would refuse its next step anyway.
             server.ledger.abort_waiting();
         }
         for due in server.ledger.review(&server.config) {

@@ -34,8 +34,9 @@ use tokio::time::sleep;
 const STEPS_MAX: usize = 16;
 /// How long output waits for a stalled stream while the node has no lease. An election takes less.
 const LAPSE_MAX: Duration = Duration::from_millis(ELECTION_MAX_MS);
-/// The same for the replies to transactions across nodes. Most elections take less. A transaction keeps its locks at other
-/// nodes while it waits, so a lease and this time together must be shorter than the default `busy-reply-threshold`.
+/// How long replies to transactions across nodes wait for a stalled stream while the node has no lease. Most elections
+/// take less. A transaction keeps its locks at other nodes while it waits, so a lease and this time together must be
+/// shorter than the default `busy-reply-threshold`.
 const TRANSACTION_LAPSE_MAX: Duration = Duration::from_secs(2);
 const LAPSE_CHECK: Duration = Duration::from_millis(100);
 /// How long output counts as lost after its stream: it may stem from earlier requests.
