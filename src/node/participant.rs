@@ -136,7 +136,10 @@ impl Node {
                     return Ok(());
                 }
             }
-            Verb::Probe { db, kind, key } => return self.probe(call.now, (db, key), kind, reply),
+            Verb::Probe { db, kind, key } => {
+                // The coordinator takes an aborted wait for a granted lock, and may reply without a commit that would fail.
+                return ledger.work(id, |_| self.probe(call.now, (db, key), kind, reply));
+            }
             Verb::Add { is_queued, mode, events } => {
                 return self.add(
                     call,

@@ -203,6 +203,34 @@ fn a_transaction_that_waits_ends_with_its_killed_client() {
 }
 
 #[test]
+fn a_transaction_that_waits_ends_with_the_lease_and_reads_nothing() {
+    let cluster = Cluster::start(1);
+    // Otherwise this threshold would end the wait too.
+    assert_eq!(cluster.conn().cmd("CONFIG SET busy-reply-threshold 0"), ok());
+    let [keys] = key_sets(&cluster);
+    let [mut holder, mut waiter] = [(); 2].map(|()| Coordinator::new(&cluster, PATIENT_MS));
+    let (holding, waiting) = (holder.write(&keys, 1, &[]), unique());
+    let (epoch, slot) = (waiter.epoch.clone(), slot_of(keys[0].as_bytes()).to_le_bytes());
+    assert_eq!(waiter.say(0, waiting, &[b"AWAIT", epoch.as_bytes(), &slot]).text(), "WAIT");
+    // A blocking pop across nodes asks this about each of its keys.
+    let probe: [&[u8]; 4] = [b"PROBE", b"\0", b"list", keys[0].as_bytes()];
+    let mut reply = waiter.say(0, unique(), &probe);
+    assert!(is_error(&reply, "ABORTED"), "without a lock: {reply:?}");
+
+    cluster.authority().server.freeze();
+    let push = waiter.links[0].try_read(AGREE).expect("the wait ends");
+    assert_eq!(push.items(), [Value::Int(waiting as i64)]);
+    cluster.authority().server.thaw();
+    wait_for("the node has a lease", AGREE, || {
+        reply = waiter.say(0, waiting, &probe);
+        !is_error(&reply, "CLUSTERDOWN")
+    });
+    assert!(is_error(&reply, "ABORTED"), "{reply:?}");
+    assert_eq!(holder.commit(0, holding).items().len(), 1);
+    check(&cluster, &keys, true);
+}
+
+#[test]
 fn a_silent_party_is_awaited() {
     let cluster = Cluster::start(2);
     let (coordinator, sets) = leave_in_doubt(&cluster);
