@@ -153,13 +153,18 @@ impl Cuts {
         (0..self.members.len()).filter(|number| runs(&self.members[*number])).collect()
     }
 
+    /// Returns the keys that none of these nodes serves.
+    fn unserved_by(&self, nodes: &[usize]) -> Vec<usize> {
+        nodes.iter().fold((0..KEYS).collect(), |keys, &node| {
+            let Member { side, server, .. } = &self.members[node];
+            self.at(*side, || unserved(keys, &server.addr))
+        })
+    }
+
     /// Records that nodes have failed or were cut off since `began`. The keys that the others serve are not concerned.
     fn note(&mut self, failed: &[usize], is_killed: bool, began: Time, others: &[usize]) {
         let ended = now();
-        let keys = others.iter().fold((0..KEYS).collect(), |keys, &other| {
-            let Member { side, server, .. } = &self.members[other];
-            self.at(*side, || unserved(keys, &server.addr))
-        });
+        let keys = self.unserved_by(others);
         for &number in failed {
             let loss = Loss { keys: keys.clone(), began, ended };
             self.losses.node_fails(&self.members[number].server.addr, is_killed, loss);
@@ -190,7 +195,7 @@ impl Cuts {
     }
 
     /// Creates a partition, and perhaps a fault of one member as well. If there is only a partition, and it lasts long,
-    /// the near side must keep serving. The first one is that long.
+    /// the near side must keep serving the keys that it has. The first one is that long.
     fn round(&mut self, is_first: bool, near_replies: Option<&dyn Fn() -> usize>) {
         let side = self.random.usize(..2);
         let is_whole = self.random.bool() || is_first && self.is_group;
@@ -209,6 +214,8 @@ impl Cuts {
         if let Some(number) = victim.filter(|_| before) {
             self.hurt(number, fault);
         }
+        // A node that has just joined again has no slots yet. It gets those of the far side only after the node timeout.
+        let has_keys = is_first || self.unserved_by(&self.nodes(0)).len() < KEYS;
         self.say(&format!("{cut:?} for {length:?}"));
         let (began, near, far) = (now(), self.nodes(0), self.nodes(1));
         self.cut(cut);
@@ -233,7 +240,7 @@ impl Cuts {
             self.repair(number, fault);
         }
         self.say(&format!("healed; the near side got {replies} replies"));
-        let must_serve = near_replies.is_some() && victim.is_none();
+        let must_serve = near_replies.is_some() && victim.is_none() && has_keys;
         if must_serve && length >= Duration::from_millis(long_ms) && replies == 0 {
             for Member { server, role, .. } in &self.members {
                 println!("--- {role} {}\n{}", server.addr, server.stderr());
