@@ -119,11 +119,18 @@ pub(crate) fn leave(
 
 /// Takes a server that is down out of the voters, if it is one.
 fn remove_voter(options: &ClientOptions, machine: &Machine) -> Result<()> {
-    let status = description(&mut Connection::open(options)?)?.status;
-    let mut all = status.iter().flat_map(|it| &it.group).flat_map(|it| &it.voters);
-    if all.any(|voter| voter.is_voter && voter.address == machine.address) {
-        let removed = voters::order(options, voters::Action::Remove, &machine.address)?;
-        ensure!(removed == ExitCode::SUCCESS, "the machine is still a voter");
+    let is_voter = || -> Result<bool> {
+        let status = description(&mut Connection::open(options)?)?.status;
+        let mut all = status.iter().flat_map(|it| &it.group).flat_map(|it| &it.voters);
+        Ok(all.any(|voter| voter.is_voter && voter.address == machine.address))
+    };
+    if is_voter()? {
+        match voters::order(options, voters::Action::Remove, &machine.address) {
+            Ok(code) => ensure!(code == ExitCode::SUCCESS, "the machine is still a voter"),
+            // The order is refused if the leader has replaced this voter by itself since the check.
+            Err(error) if error.is::<Refusal>() && !is_voter()? => {}
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }
