@@ -137,7 +137,8 @@ impl Node {
                 }
             }
             Verb::Probe { db, kind, key } => {
-                // The coordinator takes an aborted wait for a granted lock, and may reply without a commit that would fail.
+                // `work` refuses a branch without locks. The coordinator cannot tell an aborted wait from a granted
+                // lock, and would otherwise answer its client from a key that another transaction has locked.
                 return ledger.work(id, |_| self.probe(call.now, (db, key), kind, reply));
             }
             Verb::Add { is_queued, mode, events } => {

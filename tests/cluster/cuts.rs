@@ -195,7 +195,7 @@ impl Cuts {
     }
 
     /// Creates a partition, and perhaps a fault of one member as well. If there is only a partition, and it lasts long,
-    /// the near side must keep serving the keys that it has. The first one is that long.
+    /// the near side must keep serving the keys that it has. The first partition is always long.
     fn round(&mut self, is_first: bool, near_replies: Option<&dyn Fn() -> usize>) {
         let side = self.random.usize(..2);
         let is_whole = self.random.bool() || is_first && self.is_group;
