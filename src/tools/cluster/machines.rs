@@ -128,7 +128,7 @@ fn remove_voter(options: &ClientOptions, machine: &Machine) -> Result<()> {
         match voters::order(options, voters::Action::Remove, &machine.address) {
             Ok(code) => ensure!(code == ExitCode::SUCCESS, "the machine is still a voter"),
             // The order is refused if the leader has replaced this voter by itself since the check.
-            Err(error) if error.is::<Refusal>() && !is_voter()? => {}
+            Err(_) if matches!(is_voter(), Ok(false)) => {}
             Err(error) => return Err(error),
         }
     }
