@@ -20,7 +20,7 @@ mod fixed_list;
 mod forming;
 mod founding;
 mod full;
-mod gate;
+pub mod gate;
 pub mod group;
 pub mod harness;
 mod history;

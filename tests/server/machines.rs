@@ -1,6 +1,7 @@
 //! Several machines, which fail, come and go under writes.
 
 use super::*;
+use crate::cluster::gate::Gate;
 use crate::util::noise;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -131,6 +132,26 @@ fn machines_come_and_go_with_one_command() {
     site.run(&format!("cluster leave @4 {}", third.addr)).ok();
     site.wait_even(&[2, 3, 5]);
     writers.check(&fifth);
+}
+
+#[test]
+fn leave_succeeds_if_the_voter_is_removed_just_before_its_order() {
+    let site = Arc::new(Site::new());
+    let [first, _second, third] = site.three("");
+    drop(third);
+    wait_taken_over(&site, 3);
+    site.wait_status(1, |status| machines(status)[2].contains("down"));
+    let was_overtaken = Arc::new(AtomicBool::new(false));
+    let overtake = {
+        let (site, was_overtaken) = (site.clone(), was_overtaken.clone());
+        move || {
+            site.run(&format!("cluster voters remove {} {}", site.addr(3), site.addr(1))).ok();
+            was_overtaken.store(true, Relaxed);
+        }
+    };
+    let _gate = Gate::open_watching(&site.addr(9), &first.addr, "VOTERS", overtake);
+    site.run(&format!("cluster leave @3 {}", site.addr(9))).ok();
+    assert!(was_overtaken.load(Relaxed));
 }
 
 #[test]
