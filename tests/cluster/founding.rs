@@ -2,6 +2,7 @@
 
 use super::group::wait_voters;
 use super::harness::{AGREE, Cluster, Home, Member, cluster_status};
+use super::metadata::ask;
 use super::screens::{METRICS, page, wait_code};
 use crate::tools::failed;
 use crate::util::{free_addr, wait_for};
@@ -106,7 +107,8 @@ fn a_second_cluster_by_authority_stops_serving_on_contact() {
         second.wait_logged(&["ERROR", "has founded a second cluster", "Leave those running"]);
         wait_for("it serves nothing", AGREE, || failed(&cluster.conn().cmd("GET small:1")));
         wait_for("nor does its node", AGREE, || {
-            failed(&cluster.nodes[0].server.conn().cmd("GET small:1"))
+            // A node closes the connection if its lease ends between a request and the reply.
+            ask(&cluster.nodes[0].server, &["GET small:1"]).is_some_and(|reply| failed(&reply))
         });
         assert_eq!(page(second, "/healthz").status, 503);
         assert!(wait_code(second, 3).contains("second cluster"));

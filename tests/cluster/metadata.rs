@@ -9,7 +9,7 @@ use super::harness::AGREE;
 use crate::util::{Server, Value, ok, wait_for};
 
 /// Sends requests on a new connection. Returns the first error or the last reply, or `None` if it is closed.
-fn ask(server: &Server, requests: &[&str]) -> Option<Value> {
+pub(super) fn ask(server: &Server, requests: &[&str]) -> Option<Value> {
     let (mut conn, mut reply) = (server.conn(), None);
     for request in requests {
         conn.send(request);
