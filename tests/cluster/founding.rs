@@ -107,7 +107,7 @@ fn a_second_cluster_by_authority_stops_serving_on_contact() {
         second.wait_logged(&["ERROR", "has founded a second cluster", "Leave those running"]);
         wait_for("it serves nothing", AGREE, || failed(&cluster.conn().cmd("GET small:1")));
         wait_for("nor does its node", AGREE, || {
-            // A node closes the connection if its lease ends between a request and the reply.
+            // If the node's lease ends between a request and the reply, the node closes the connection.
             ask(&cluster.nodes[0].server, &["GET small:1"]).is_some_and(|reply| failed(&reply))
         });
         assert_eq!(page(second, "/healthz").status, 503);
