@@ -5,6 +5,7 @@ mod admin;
 mod arguments;
 mod clients;
 mod cluster;
+mod columns;
 mod compat;
 mod connection;
 mod databases;
@@ -51,7 +52,9 @@ pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 #[cfg(test)]
 pub(crate) use admin::voters::voter_order;
 pub(crate) use cluster::slot_is_moving;
+pub(crate) use columns::{Across, Action, Outage, Runner, SearchCommand};
 pub use compat::*;
+pub(crate) use connection::names_user;
 pub(crate) use executor::Actor;
 pub(crate) use export::{Export, Exported, Framing};
 pub use index::Found;
@@ -157,6 +160,10 @@ mod tests {
                     matches!(range, [KeyRange::At { last: -2 | -1, .. } | KeyRange::Counted(1)]);
                 assert!(is_splittable, "{name}: only one range of keys can be split");
             }
+            // `Across::Read` would drop the writes of such a command.
+            let writes_several = row.has(flag::WRITE)
+                && !matches!(row.keys.ranges, [] | [KeyRange::At { last: 1.., .. }]);
+            assert!(!writes_several || !matches!(found.across, Across::Read), "{name}: a strategy");
             let access = row.flags & (flag::WRITE | flag::READONLY);
             assert!(access == 0 || access.count_ones() == 1, "{name}: reads or writes");
             assert!(row.has(flag::WRITE) || !row.has(flag::DENYOOM), "{name}");

@@ -176,20 +176,14 @@ pub mod flag {
     pub const VALUE: u64 = 1 << 17;
     /// Deletes all keys, of a database or of all, so a coordinator may repeat it.
     pub const FLUSH: u64 = 1 << 29;
-    /// Waits for a snapshot, so a coordinator keeps it off the shared links. Needs [`BARRIER`].
-    pub(crate) const SAVES: u64 = 1 << 44;
     /// Redis refuses it on a replica that loads in the background. Only COMMAND uses this flag.
     pub(crate) const NO_ASYNC_LOADING: u64 = 1 << 45;
-    /// At a member of a cluster, it may edit the metadata that the authority stores.
-    pub(crate) const EDITS: u64 = 1 << 51;
     /// Waits for replicas, outside of MULTI and scripts.
     pub const REPLICAS: u64 = 1 << 30;
     /// Makes the server forget its scripts.
     pub const FORGETS_SCRIPTS: u64 = 1 << 28;
     /// Asks for the debugger of scripts.
     pub(crate) const DEBUGS_SCRIPTS: u64 = 1 << 31;
-    /// Changes users.
-    pub(crate) const CHANGES_USERS: u64 = 1 << 36;
     /// May reveal the value of any key, so its user must be allowed to read all.
     pub(crate) const READS_ALL: u64 = 1 << 37;
     /// A subcommand of LARDER that neither reveals nor sets values. The others need access to all keys.
@@ -198,19 +192,23 @@ pub mod flag {
     pub(crate) const PATTERNS: u64 = 1 << 39;
     /// Any argument of this subcommand may be a password.
     pub(crate) const SECRET: u64 = 1 << 40;
-    /// A step of a transaction across nodes, which a member executes without the handler.
-    pub(crate) const TXN_STEP: u64 = 1 << 41;
     /// Belongs to the registered type whose prefix its name has. Its group is `Generic`, since the public [`super::Group`]
     /// cannot get further variants.
     pub(crate) const EXTENSION: u64 = 1 << 42;
     /// A command of search, which a cluster runs without the handler: at a coordinator, or with [`ADMIN`] at a node.
     pub(crate) const SEARCH: u64 = 1 << 43;
-    /// Turns the connection into an export. Needs [`BARRIER`].
-    pub(crate) const EXPORTS: u64 = 1 << 47;
-    /// Runs as a series of SCAN and UNLINK. Needs [`BARRIER`].
-    pub(crate) const PURGES: u64 = 1 << 48;
-    /// It turns a member's connection into the stream to a standby.
-    pub(crate) const INFLOW: u64 = 1 << 46;
+    /// Gives the same reply at any node, so one node can execute a transaction that contains it.
+    pub(crate) const ANY_NODE: u64 = 1 << 44;
+    /// Its reply shows the libraries of functions.
+    pub(crate) const READS_FUNCTIONS: u64 = 1 << 46;
+    /// LARDER and its subcommands.
+    pub(crate) const OF_LARDER: u64 = 1 << 47;
+    /// Its arguments after the first are a request of a coordinator's client.
+    pub(crate) const WRAPS_REQUEST: u64 = 1 << 41;
+    /// CLIENT CACHING still applies to the command after it.
+    pub(crate) const KEEPS_CACHING: u64 = 1 << 48;
+    /// The flags that a subcommand gets from its container.
+    pub(crate) const INHERITED: u64 = OF_LARDER | KEEPS_CACHING;
     /// May write a key in the database that one of its arguments names.
     pub(crate) const NAMES_DB: u64 = 1 << 49;
     /// Takes or ends the fill lease of its key. Other writes void that lease.
@@ -460,6 +458,11 @@ impl Spec {
     /// Returns whether it carries a client's request for a script from a coordinator to a node.
     pub(crate) fn wraps_script(&self) -> bool {
         self.group == Group::Scripting && self.has(flag::ADMIN | flag::OPTIONAL_KEYS)
+    }
+
+    /// Returns whether it is a step of the login of one member at another.
+    pub(crate) fn is_member_login(&self) -> bool {
+        self.has(flag::OF_LARDER | flag::NO_AUTH)
     }
 
     /// Returns whether its reply lists keys of a whole database.

@@ -209,9 +209,8 @@ impl Grant {
     /// says otherwise.
     fn check_reach(&self, entry: &Entry) -> Result<(), Denial> {
         let spec = entry.spec;
-        let is_internal = spec.flags & (flag::ADMIN | flag::OPERATES | flag::NO_AUTH)
-            == flag::ADMIN
-            && covers("larder", entry.full_name);
+        let is_internal = spec.has(flag::OF_LARDER | flag::ADMIN)
+            && spec.flags & (flag::OPERATES | flag::NO_AUTH) == 0;
         let (has, needs) = match () {
             () if spec.has(flag::READS_ALL) => (self.all_keys & READ != 0, "%R~*"),
             () if !is_internal => return Ok(()),

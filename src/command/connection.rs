@@ -1,6 +1,7 @@
 //! The connection's own state: protocol, user, database.
 
 use super::clients::NO_PEERS;
+use super::index::Found;
 use super::options::{has_one_db, int, selectable};
 use super::{Context, PredictedSession};
 use crate::acl::DEFAULT;
@@ -261,4 +262,9 @@ pub(super) fn acl_whoami(
         if cx.session.is_internal() { INTERNAL_USER.as_bytes() } else { &cx.session.user.name };
     reply.bulk(user);
     Ok(())
+}
+
+/// Returns whether a request logs in with the name of a user, and not only with a password.
+pub(crate) fn names_user(found: Found, args: Args<'_>) -> bool {
+    matches!((found.full_name, args.len()), ("auth", 3) | ("hello", 5..))
 }

@@ -38,7 +38,7 @@ impl LastCommand {
     fn lookup_other(&mut self, args: Args<'_>) -> Option<Found> {
         let found = if args.is_empty() { None } else { lookup(args).ok() };
         // The row of a subcommand depends on the second argument, too.
-        self.0 = found.filter(|found| found.full_name == found.row.name);
+        self.0 = found.filter(|found| !found.is_subcommand());
         found
     }
 }

@@ -31,7 +31,9 @@ use super::router::scripts::{self, Lookup};
 use super::router::waiting::Request;
 use super::transaction::queue;
 use crate::cluster::slot_of;
-use crate::command::{Context, Found, Group, Merge, Route, Runs, flag, queued, script_named};
+use crate::command::{
+    Context, Found, Group, Merge, Route, Runner, Runs, flag, queued, script_named,
+};
 use crate::config::{Setting, SyncPolicy};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Replies, Service, Usage};
@@ -304,7 +306,7 @@ impl Coordinator {
         let reply = match planned {
             Planned::Here(reply) => reply,
             Planned::Local => self.run_here(call, found, args)?,
-            Planned::Parts(parts, join) if found.row.has(flag::FLUSH) && !parts.is_empty() => {
+            Planned::Parts(parts, join) if found.runner == Runner::Flush && !parts.is_empty() => {
                 return Ok(self.flush(call, (found, args), parts, join));
             }
             Planned::Parts(parts, join) if found.row.route == Route::Cursor => {
@@ -328,7 +330,7 @@ impl Coordinator {
                     let caller = Caller::reserve(call, found.id, bytes, short);
                     let choice = LinkChoice::of(&caller, call.session.link_class);
                     let sink = Sink::Client(caller, join);
-                    if found.row.has(flag::SAVES) {
+                    if found.runner == Runner::Save {
                         self.router.scatter_apart(sink, choice, parts);
                         return Ok(Outcome::UnderWay);
                     }
@@ -374,18 +376,18 @@ impl Coordinator {
             Route::Coordinators(merge) => self.ask_peers(call, found, args, merge),
             Route::AllNodes(Merge::AnyOk) => self.kill_script(call, found, args),
             Route::Authority => self.ask_authority(call, found, args),
-            Route::Local if found.row.has(flag::EXPORTS) => {
+            Route::Local if found.runner == Runner::Export => {
                 let nodes = Nodes::new(self.router.server().clone(), self.router.settings.clone());
                 call.export(args, Some(Box::new(nodes)))
             }
-            Route::Local if found.row.has(flag::REPLICAS) => {
+            Route::Local if found.runner == Runner::Wait => {
                 self.wait_for_standbys(call, found, args)
             }
             Route::Local
-                if found.row.flags & (flag::SEARCH | flag::ADMIN) == flag::SEARCH
+                if let Runner::Search(command) = found.runner
                     && call.server.cluster_handle().is_some() =>
             {
-                self.search(call, found, args)
+                self.search(call, found, command, args)
             }
             // EXEC gets here only without MULTI.
             Route::Local | Route::Transaction => {

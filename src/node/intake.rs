@@ -1,6 +1,6 @@
 //! Requests during `larder import`: see `state/intake.rs`.
 
-use crate::command::{Found, flag, lookup, may_write};
+use crate::command::{Action, Found, Runner, flag, lookup, may_write};
 use crate::resp::{Args, Error, parse_int};
 use crate::server::{Call, Outcome};
 
@@ -13,12 +13,12 @@ pub(super) fn execute(
     (found, args): (Found, Args<'_>),
     run: impl FnOnce(&mut Call<'_>, Found, Args<'_>) -> Outcome,
 ) -> Outcome {
-    if matches!(found.full_name, "larder|apply" | "larder|piece")
+    if (found.runner == Runner::Apply || found.action == Action::PutPiece)
         && let Some(pause) = call.server.store.as_ref().and_then(|it| it.pause_for_dictionary())
     {
         call.session.pause(pause);
     }
-    let outcome = if found.full_name == "larder|apply" {
+    let outcome = if found.runner == Runner::Apply {
         apply(call, args, run)
     } else {
         admit(call, found, args).map(|()| run(call, found, args))

@@ -15,7 +15,7 @@ use super::{Node, intake, recording};
 use crate::cluster::commit::{Commit, Party};
 use crate::cluster::failover::records::REPLY_BYTES_MAX;
 use crate::cluster::{Fence, now_ms, slot_of};
-use crate::command::{NO_PARTS, flag, lookup};
+use crate::command::{Action, NO_PARTS, flag, lookup};
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::server::{Call, Outcome, Server, Session, sleep};
 use crate::state::colocation;
@@ -213,7 +213,7 @@ impl Node {
         }
         server.ledger.work(id, |work| {
             work.bytes += command.payload_len() + size_of::<Step>();
-            work.receives_value |= found.full_name == "larder|put";
+            work.receives_value |= found.action == Action::PutValue;
             work.steps.push(Step {
                 request: Some((found.id, command.to_owned())),
                 db,

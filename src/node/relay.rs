@@ -93,10 +93,7 @@ impl Relay {
             Route::Channel if found.row.has(flag::MAY_REPLICATE) => {
                 !self.cluster.has_slot(slot_of(args.at(1)))
             }
-            Route::Subscribe if args.is(0, "psubscribe") => {
-                args.from(1).any(|pattern| is_relayed(Topic::Pattern, pattern))
-            }
-            Route::Subscribe => args.from(1).any(|channel| is_relayed(Topic::Channel, channel)),
+            Route::Subscribe => args.from(1).any(|name| is_relayed(found.topic(), name)),
             // Some of the client's subscriptions may have begun in a transaction.
             Route::Unsubscribe => [Topic::Channel, Topic::Pattern]
                 .into_iter()

@@ -3,7 +3,7 @@
 use super::member::LeaseGuard;
 use super::recording::Recording;
 use super::{Node, blocking, intake, locked, prefetch, transaction};
-use crate::command::{Context, Found, Group, Lock, flag, queued, stored_bytes};
+use crate::command::{Action, Context, Found, Group, Lock, Runner, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, ErrorCode, Reply};
 use crate::server::replicas;
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
@@ -185,7 +185,7 @@ impl Node {
     ) -> Outcome {
         intake::execute(call, (found, *args), |call, found, args| {
             // The importer runs XCLAIM at its time of delivery, when the TTL of the stream may have just run out.
-            if found.full_name == "xclaim" {
+            if found.action == Action::Claim {
                 held.keyspace.release();
                 call.now = call.now.min(self.store.last_live_ms(call.session.db(), args.at(1)));
             }
@@ -207,15 +207,15 @@ impl Node {
             let admitted = if found.is_single_key {
                 member.admit_slot(guard, call.session, self.store.slot(route_key, args.at(1)))
             } else {
-                if found.row.has(flag::TXN_STEP) {
+                if found.runner == Runner::TxnStep {
                     keyspace.release();
                     return self.take_part(call, *args);
                 }
-                if found.row.has(flag::SEARCH | flag::ADMIN) {
+                if found.runner == Runner::SearchAtNode {
                     keyspace.release();
                     return self.search(call, found, *args);
                 }
-                if found.row.has(flag::REPLICAS)
+                if found.runner == Runner::Wait
                     && let Some(outcome) = self.wait_for_standby(call, (found, *args))
                 {
                     return outcome;
@@ -326,9 +326,7 @@ impl Node {
 /// Returns whether a script was undone or skipped. It has no record, as the scripts behind it must follow it again.
 #[inline]
 fn is_returned(call: &Call<'_>, found: Found) -> bool {
-    found.row.run.runs.is_some()
-        && call.session.trial == Trial::Returned
-        && found.full_name == "larder|try"
+    found.action == Action::TryScript && call.session.trial == Trial::Returned
 }
 
 /// Refuses a write that the node could not keep.

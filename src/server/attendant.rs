@@ -10,7 +10,7 @@ use super::dispatch::{EXECABORT, NOAUTH, limits, log_in_if_open};
 use super::handle::{Arrival, Moving, WorkerHandle};
 use super::replies::REPLY_BYTES_ASSUMED;
 use super::{DENIED, Listeners, Server, metadata};
-use crate::command::{Context, Found, Group, Lock, lookup, renames, with_node};
+use crate::command::{Action, Context, Found, Group, Lock, lookup, renames, with_node};
 use crate::net::{BorrowedSocket, StdStream};
 use crate::resp::{Args, Decoder, Error, Output, Proto, Reply};
 use crate::spec::{Route, flag};
@@ -347,11 +347,11 @@ fn refuse_whole(
         count += 1;
         let decoded = decoder.decode(&requests[at..], limits(server, true, true)).ok()??;
         let args = decoder.args(&requests[at..], &decoded);
-        if at == 0 && !args.is(0, "MULTI") {
+        let found = if args.is_empty() { None } else { lookup(args).ok() };
+        if at == 0 && found?.action != Action::Multi {
             return None;
         }
-        let is_last = !args.is_empty()
-            && lookup(args).is_ok_and(|found| found.row.route == Route::Transaction);
+        let is_last = found.is_some_and(|found| found.row.route == Route::Transaction);
         match at {
             0 => reply.ok(),
             _ if is_last => reply.error(&EXECABORT),

@@ -3,7 +3,7 @@
 
 use super::metadata::retry_soon;
 use crate::cluster::now_ms;
-use crate::command::{Found, Group, Route, flag};
+use crate::command::{Found, Group, Route, Runner, flag};
 use crate::resp::{Args, Error};
 use crate::slot::{RuleChange, Rules};
 use crate::state::colocation::{self, Hold};
@@ -56,7 +56,7 @@ fn concerns(change: &RuleChange, found: Found, args: Args<'_>) -> bool {
     may_use_any
         || is_of_all
         || asks_by_slot(found)
-        || row.has(flag::EXPORTS)
+        || found.runner == Runner::Export
         || matches!(row.route, Route::Transaction | Route::Watch)
         || names(found, args).any(|name| change.affects(name))
 }

@@ -8,7 +8,7 @@ use super::export::{Job, Sources};
 use super::input::Usage;
 use super::standby::Inflow;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replicas, saving};
-use crate::command::{self, Command, Copies, Found, Route, find, flag, renames, with_node};
+use crate::command::{self, Command, Copies, Found, Route, Runner, find, flag, renames, with_node};
 use crate::config::{BULK_BYTES_MAX, DebugAccess, Setting};
 use crate::resp::{Args, Error, Limits, Reply};
 use crate::spec::extension_of;
@@ -219,16 +219,8 @@ pub(super) fn dispatch<'a, S: Service>(
     found: Found,
     route_key: u64,
 ) -> Outcome {
-    let is_plain = found.row.flags
-        & (flag::EDITS
-            | flag::BARRIER
-            | flag::PROTECTED
-            | flag::REPLICAS
-            | flag::EXTENSION
-            | flag::FLUSH)
-        == 0;
     let is_allowed = call.session.user.has_shortcut(found.id) && call.session.is_unbound();
-    if !(is_plain && is_allowed && call.session.reply_mode == ReplyMode::On) {
+    if !(found.is_plain && is_allowed && call.session.reply_mode == ReplyMode::On) {
         return check_and_dispatch(service, held, call, *args, found, route_key);
     }
     let outcome = service.execute(held, call, found, args, route_key);
@@ -407,70 +399,81 @@ fn check_and_execute<'a, S: Service>(
         let admitted = service.admit(held, call, found, args);
         return enqueue(call, found, args, admitted);
     }
-    // In a cluster, the service knows the standbys.
-    if found.row.has(flag::REPLICAS) && call.server.cluster_handle().is_none() {
-        let log = call.server.log.clone();
-        let count = move |is_for_disks| replicas::count_alone(log.clone(), is_for_disks);
-        if let Some(outcome) = call.wait_for_replicas((found, args), count) {
-            return outcome;
-        }
-    }
-    if found.row.flags & (flag::EDITS | flag::CHANGES_USERS) != 0
-        && call.server.cluster_handle().is_some()
-    {
-        if call.server.store.is_none() && call.replies.borrow().waiting() > 0 {
-            // It would overtake the client's requests on the links.
-            return Outcome::Wait;
-        }
-        match metadata::edit_of(call.server, found, args) {
-            Ok(Some(edit)) => {
-                metadata::submit(
-                    call.server,
-                    (&mut *call.session, call.replies),
-                    call.stats,
-                    (found, edit),
-                );
-                return Outcome::UnderWay;
-            }
-            Ok(None) => {}
-            Err(error) => return call.refuse(error),
-        }
-    }
-    if found.row.has(flag::FLUSH)
-        && let Some(outcome) = flush::drop_indexes(call, args)
-    {
-        return outcome;
-    }
-    if found.row.has(flag::SAVES) && command::can_save(call.server) {
-        saving::wait(call.server, (&call.session.client, call.replies), call.stats, found);
-        return Outcome::UnderWay;
-    }
-    let outcome = match call.session.queue.take_if(|_| found.row.route == Route::Transaction) {
-        Some(queue) if queue.aborted => {
-            call.session.watching = None;
-            call.refuse(EXECABORT)
-        }
-        Some(queue) => {
-            call.session.in_exec = true;
-            let outcome = service.execute_queue(held, call, *queue);
-            call.session.in_exec = false;
-            if outcome != Outcome::Wait {
-                call.session.watching = None;
-            }
-            outcome
-        }
-        None if found.row.has(flag::EXPORTS) && call.server.store.is_some() => {
-            call.export(args, None)
-        }
-        None if found.row.has(flag::INFLOW) && call.session.is_internal() => {
-            let inflow = Inflow::accept(call.server, args);
-            call.leave_for(inflow)
-        }
-        None if found.row.has(flag::PURGES) => purge::execute(service, held, call, args),
-        None => service.execute(held, call, found, &args, route_key),
+    let outcome = match start_runner(service, held, call, found, args) {
+        Some(outcome) => outcome,
+        None => match call.session.queue.take_if(|_| found.row.route == Route::Transaction) {
+            Some(queue) => execute_queue(service, held, call, *queue),
+            None => service.execute(held, call, found, &args, route_key),
+        },
     };
     if outcome == Outcome::Refused {
         call.stats.rejected(found.id);
+    }
+    outcome
+}
+
+/// Starts the runner that a command's row names. Returns `None` if the service has to execute the request.
+fn start_runner<'a, S: Service>(
+    service: &'a S,
+    held: &mut S::Held<'a>,
+    call: &mut Call<'_>,
+    found: Found,
+    args: Args<'_>,
+) -> Option<Outcome> {
+    let server = call.server;
+    let is_member = server.cluster_handle().is_some();
+    match found.runner {
+        // In a cluster, the service knows the standbys.
+        Runner::Wait if !is_member => {
+            let log = server.log.clone();
+            let count = move |is_for_disks| replicas::count_alone(log.clone(), is_for_disks);
+            call.wait_for_replicas((found, args), count)
+        }
+        Runner::EditSettings | Runner::EditUsers if is_member => edit_metadata(call, found, args),
+        Runner::Flush => flush::drop_indexes(call, found, args),
+        Runner::Save if command::can_save(server) => {
+            saving::wait(server, (&call.session.client, call.replies), call.stats, found);
+            Some(Outcome::UnderWay)
+        }
+        Runner::Export if server.store.is_some() => Some(call.export(args, None)),
+        Runner::Replicate if call.session.is_internal() => {
+            Some(call.leave_for(Inflow::accept(server, args)))
+        }
+        Runner::Purge => Some(purge::execute(service, held, call, args)),
+        _ => None,
+    }
+}
+
+/// Submits a change of the cluster's users or settings. Returns `None` if the request changes only this server.
+fn edit_metadata(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Option<Outcome> {
+    if call.server.store.is_none() && call.replies.borrow().waiting() > 0 {
+        // The edit would overtake the client's requests on the links.
+        return Some(Outcome::Wait);
+    }
+    let edit = match metadata::edit_of(call.server, found, args) {
+        Ok(edit) => edit?,
+        Err(error) => return Some(call.refuse(error)),
+    };
+    metadata::submit(call.server, (&mut *call.session, call.replies), call.stats, (found, edit));
+    Some(Outcome::UnderWay)
+}
+
+/// Executes what MULTI has queued, unless a command of the queue was refused.
+fn execute_queue<'a, S: Service>(
+    service: &'a S,
+    held: &mut S::Held<'a>,
+    call: &mut Call<'_>,
+    queue: Queue,
+) -> Outcome {
+    if queue.aborted {
+        call.session.watching = None;
+        return call.refuse(EXECABORT);
+    }
+    call.session.in_exec = true;
+    let outcome = service.execute_queue(held, call, queue);
+    call.session.in_exec = false;
+    if outcome != Outcome::Wait {
+        call.session.watching = None;
     }
     outcome
 }
@@ -498,7 +501,7 @@ fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
     } else if session.queue.is_some() && row.has(flag::NO_MULTI) {
         Some(NO_MULTI)
     } else if session.queue.is_some()
-        && row.has(flag::CHANGES_USERS)
+        && found.runner == Runner::EditUsers
         && call.server.cluster_handle().is_some()
     {
         Some(Error::new("ERR the users of a cluster cannot be changed inside a transaction"))

@@ -1,6 +1,6 @@
 //! The nodes that execute the requests of a worker's connections: a node itself, or the local nodes of a coordinator.
 
-use crate::command::{Found, Lock, Route, flag};
+use crate::command::{Found, Lock, Route, Runner, flag};
 use crate::resp::Args;
 use crate::state::durability::replication::{Keeper, Outflow};
 use crate::state::{Exposure, Server};
@@ -117,7 +117,7 @@ impl LocalNode {
                 !found.row.keys.positions(args).all(|at| self.is_confirmed(store.hash(args.at(at))))
             }
             // These would make the reads behind them wait for writes of other keys.
-            _ if found.row.has(flag::TXN_STEP) => match args().at(3) {
+            _ if found.runner == Runner::TxnStep => match args().at(3) {
                 b"REGISTER" | b"CONFIRM" => return 0,
                 _ => true,
             },
@@ -132,7 +132,8 @@ impl LocalNode {
 
 fn may_write(found: Found) -> bool {
     let row = found.row;
-    row.flags & (flag::WRITE | flag::TXN_STEP) != 0
+    row.has(flag::WRITE)
+        || found.runner == Runner::TxnStep
         || row.route == Route::Transaction
         || (row.run.runs.is_some() && !row.has(flag::READONLY))
 }
@@ -141,9 +142,8 @@ fn may_write(found: Found) -> bool {
 #[inline]
 fn may_reveal(found: Found) -> bool {
     let row = found.row;
-    row.flags & (flag::READONLY | flag::READS_ALL | flag::REPLICAS) != 0
+    row.flags & (flag::READONLY | flag::READS_ALL | flag::READS_FUNCTIONS | flag::REPLICAS) != 0
         || may_write(found)
         || !row.keys.is_none()
         || (row.lock != Lock::None && row.flags & (flag::LOADING | flag::ALLOW_BUSY) == 0)
-        || matches!(found.full_name, "function|list" | "function|dump")
 }

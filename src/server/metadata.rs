@@ -5,7 +5,7 @@ use super::replies::Replies;
 use super::timers::sleep;
 use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS};
-use crate::command::{self, Found, NOT_UPGRADED, Route, flag};
+use crate::command::{self, Found, NOT_UPGRADED, Outage, Route, Runner, flag};
 use crate::durable::deferred;
 use crate::resp::{Args, Error, Output, Reply};
 use crate::state::{IN_DOUBT, LOADING, Phase, Role, Server, Session};
@@ -36,10 +36,8 @@ pub(super) fn is_in_doubt(server: &Server, session: &Session) -> bool {
 /// Returns whether a command works while the server withholds its keys. An operator may need it to end that.
 fn works_without_keys(found: Found) -> bool {
     let row = found.row;
-    matches!(
-        found.full_name,
-        "larder|stats" | "config|set" | "shutdown" | "script|kill" | "function|kill"
-    ) || row.route == Route::Authority
+    matches!(found.outage, Outage::WorksWithoutKeys | Outage::WorksUntilGranted)
+        || row.route == Route::Authority
         || row.route == Route::Local
             && row.flags & (flag::LOADING | flag::OPERATES) != 0
             && !row.has(flag::READS_ALL)
@@ -47,27 +45,17 @@ fn works_without_keys(found: Found) -> bool {
 
 /// Returns whether a command only sets up a connection, or helps to find out what is wrong.
 fn is_diagnostic(server: &Server, found: Found) -> bool {
-    match found.full_name {
-        "ping" | "info" | "role" | "select" | "discard" | "larder|cluster" => true,
-        // If it were refused, and the doubt ended, the commands after it would be executed one by one.
-        "multi" => true,
-        "client|id" | "client|setname" | "client|setinfo" | "command" | "command|docs" => true,
-        "cluster|info" | "cluster|myid" | "cluster|nodes" | "cluster|shards" | "cluster|slots" => {
-            true
-        }
-        // Their replies send a client on to the next coordinator; an error would not.
-        "sentinel|masters" | "sentinel|master" | "sentinel|get-master-addr-by-name" => true,
-        // Statistics name keys, but there are none before the first grant.
-        "larder|stats" => !server.metadata.was_granted(),
-        _ => found.row.has(flag::NO_AUTH),
+    match found.outage {
+        Outage::Works | Outage::WorksWithoutLeader => true,
+        Outage::WorksUntilGranted => !server.metadata.was_granted(),
+        Outage::WorksWithoutKeys | Outage::Default => found.row.has(flag::NO_AUTH),
     }
 }
 
 /// Returns why a client whose rights are in doubt may not use a command, if so.
 pub(super) fn refusal(server: &Server, session: &Session, found: Found) -> Option<Error> {
     let is_withheld = server.withholds_keys();
-    // As in Redis, PING tells whether the server is ready.
-    let is_probe = is_withheld && found.full_name == "ping";
+    let is_probe = is_withheld && found.outage == Outage::WorksWithoutLeader;
     if is_diagnostic(server, found) && !is_probe || !session.is_authenticated() {
         return None;
     }
@@ -98,7 +86,7 @@ pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: A
         Role::Node => return false,
     };
     // Its user may be one that this member has yet to learn of.
-    let names_user = matches!((found.full_name, args.len()), ("auth", 3) | ("hello", 5..));
+    let names_user = command::names_user(found, args);
     let waits = (names_user && !server.metadata.is_leased() && server.metadata.is_in_doubt()
         || refusal(server, session, found).is_some())
         && (server.started.elapsed() < patience
@@ -128,7 +116,7 @@ pub(super) fn edit_of(
     found: Found,
     args: Args<'_>,
 ) -> Result<Option<Edit>, Error> {
-    if !found.row.has(flag::CHANGES_USERS) {
+    if found.runner != Runner::EditUsers {
         return command::metadata_edit(server, args);
     }
     if server.metadata.level() == 0 {

@@ -56,9 +56,8 @@ impl Server {
         let entry = &self.commands[usize::from(command)];
         if self.store.is_none() {
             // Another coordinator is only known as one after its login, which consists of such commands.
-            let is_login = entry.spec.has(flag::NO_AUTH | flag::ADMIN)
-                && entry.full_name.starts_with("larder|");
-            let is_internal = is_login || client.connection_state.is_coordinator();
+            let is_internal =
+                entry.spec.is_member_login() || client.connection_state.is_coordinator();
             if !is_forwarded(entry.spec.route)
                 && !is_internal
                 && let Some(node) = self.own_primaries().first()
@@ -107,9 +106,10 @@ fn is_forwarded(route: Route) -> bool {
 /// Returns the client's request within one that a node has executed. Returns `None` for what members send for their own
 /// purposes, such as heartbeats and SELECT, and for what the coordinator logs itself.
 fn request_of_client<'a>(entry: &Entry, args: Args<'a>) -> Option<Args<'a>> {
-    match entry.full_name.strip_prefix("larder|") {
-        None => is_forwarded(entry.spec.route).then_some(args),
-        Some("scan") => Some(args.inner(1)),
-        Some(_) => entry.spec.wraps_script().then(|| entry.spec.unwrapped(args)),
+    let spec = entry.spec;
+    match spec.has(flag::OF_LARDER) {
+        false => is_forwarded(spec.route).then_some(args),
+        true if spec.has(flag::WRAPS_REQUEST) => Some(args.inner(1)),
+        true => spec.wraps_script().then(|| spec.unwrapped(args)),
     }
 }

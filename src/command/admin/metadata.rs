@@ -13,7 +13,7 @@ use crate::state::{Role, Server};
 pub(crate) const NOT_UPGRADED: &str = "ERR this cluster stores no users or settings yet: when all members run this \
                                        release, raise its feature level by `larder cluster upgrade`";
 
-/// Returns the edit for a request with `flag::EDITS` at a member, or `None` if it is executed as outside a cluster.
+/// Returns the edit for a request with `Runner::EditSettings` at a member, or `None` if it is executed as outside a cluster.
 /// Parameters of this server alone are set at once.
 pub(crate) fn edit(server: &Server, args: Args<'_>) -> Result<Option<Edit>, Error> {
     if args.is(1, "UPGRADE") {

@@ -66,7 +66,7 @@ impl Coordinator {
         merge: Merge,
     ) -> Outcome {
         // `MONITOR CLUSTER`, but `CLIENT LIST CLUSTER`.
-        let at = 1 + usize::from(found.full_name.contains('|'));
+        let at = 1 + usize::from(found.is_subcommand());
         let Some(cluster) = call.server.cluster_handle().filter(|_| args.is(at, "CLUSTER")) else {
             return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
         };

@@ -4,7 +4,7 @@
 //! coordinator simply asks all nodes again until their answers fit together.
 
 use crate::cluster::metadata::Edit;
-use crate::command::{self, Found};
+use crate::command::{self, Found, SearchCommand};
 use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::link::class::Class;
@@ -40,8 +40,14 @@ const MOVING: Error =
 
 impl Coordinator {
     #[cold]
-    pub(super) fn search(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
-        if call.session.db() != 0 && found.full_name != "ft._list" {
+    pub(super) fn search(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        command: SearchCommand,
+        args: Args<'_>,
+    ) -> Outcome {
+        if call.session.db() != 0 && command != SearchCommand::List {
             return call.refuse(Error::new("ERR Cannot create or use an index on db != 0"));
         }
         call.session.client.note_command(found.id);
@@ -55,8 +61,10 @@ impl Coordinator {
             found,
         };
         tokio::task::spawn_local(async move {
-            let reply =
-                task.run(request.args()).await.unwrap_or_else(|error| raw::encode_error(&error));
+            let reply = task
+                .run(command, request.args())
+                .await
+                .unwrap_or_else(|error| raw::encode_error(&error));
             let now = Timestamp::now();
             task.server().note_slow(now.ns_since(began), found.id, request.args(), &task.client);
             task.caller.answer(&reply, now);
@@ -121,7 +129,7 @@ impl Task {
         Allowance { deadline: Instant::now() + timeout, bytes }
     }
 
-    async fn run(&self, args: Args<'_>) -> Result<Bytes, Error> {
+    async fn run(&self, command: SearchCommand, args: Args<'_>) -> Result<Bytes, Error> {
         // Without a grant, this member may have missed an index that another client has just created or dropped.
         self.persist(async || {
             self.server().metadata.is_granted().then_some(()).ok_or(Error::CLUSTER_DOWN)
@@ -129,15 +137,15 @@ impl Task {
         .await?;
         let mut output = Output::default();
         let reply = &mut Reply::new(&mut output, self.caller.proto());
-        match self.found.full_name {
-            "ft._list" => {
+        match command {
+            SearchCommand::List => {
                 let names = self.server().search.names();
                 reply.set(names.len());
                 names.iter().for_each(|name| reply.bulk(name.as_bytes()));
             }
-            "ft.create" => self.create(args).await.map(|()| reply.ok())?,
-            "ft.dropindex" => self.drop_index(args).await.map(|()| reply.ok())?,
-            "ft.info" => {
+            SearchCommand::Create => self.create(args).await.map(|()| reply.ok())?,
+            SearchCommand::Drop => self.drop_index(args).await.map(|()| reply.ok())?,
+            SearchCommand::Info => {
                 let (index, allowance) =
                     (self.find(args)?, self.allowance(search::TIMEOUT_DEFAULT));
                 let answer = self
@@ -145,7 +153,7 @@ impl Task {
                     .await?;
                 search::write_info(args.at(1), &index.schema, &answer, reply);
             }
-            _ => return self.query(args).await,
+            SearchCommand::Query => return self.query(args).await,
         }
         Ok(output.take())
     }

@@ -19,7 +19,7 @@ impl Coordinator {
         let since = Self::first_try(call);
         {
             let routes = self.router.routes();
-            let is_pattern = args.is(0, "psubscribe");
+            let is_pattern = found.topic() == Topic::Pattern;
             let needs_all = is_pattern || args.from(1).any(is_of_events);
             if needs_all && (routes.table().is_awaited() || routes.awaits_any_takeover()) {
                 return self.try_later(call, since);
@@ -100,11 +100,7 @@ pub(super) fn named(session: &Session, found: Found, args: Args<'_>) -> Vec<Subs
     if !concerns(found) {
         return Vec::new();
     }
-    let topic = match found.row.name {
-        "psubscribe" | "punsubscribe" => Topic::Pattern,
-        "ssubscribe" | "sunsubscribe" => Topic::Shard,
-        _ => Topic::Channel,
-    };
+    let topic = found.topic();
     let names = match args.len() {
         1 => session.subscribed(topic),
         _ => args.from(1).map(<[u8]>::to_vec).collect(),

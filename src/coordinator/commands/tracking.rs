@@ -13,7 +13,7 @@
 //! were acknowledged before it was sent.
 
 use super::{Retry, switch_links};
-use crate::command::{Found, Group, Route, flag, queued};
+use crate::command::{Action, Found, Group, Route, flag, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::dial::is_full;
 use crate::coordinator::link::class::Class;
@@ -219,7 +219,7 @@ impl Coordinator {
         args: Args<'_>,
         route_key: u64,
     ) -> Outcome {
-        if found.full_name == "ping" && self.awaits_invalidations(call) {
+        if found.action == Action::Ping && self.awaits_invalidations(call) {
             return Outcome::Wait;
         }
         let has_keys = matches!(found.row.route, Route::OneSlot | Route::Split(_) | Route::Combine);
@@ -248,7 +248,7 @@ impl Coordinator {
             |found: Found| found.row.has(flag::READONLY) || found.row.group == Group::Scripting;
         let reads = queued(&queue).any(|(found, _)| may_read(found) && !found.row.keys.is_none());
         // Reads before CLIENT CACHING NO count, although the client is not in that state any more afterwards.
-        let opts = queued(&queue).any(|(_, args)| args.is(0, "CLIENT") && args.is(1, "CACHING"));
+        let opts = queued(&queue).any(|(found, _)| found.action == Action::Caching);
         // The node would track any read on the client's own links, even if OPTIN or OPTOUT excludes it.
         let only_writes =
             !reads && !turns && queued(&queue).any(|(found, _)| found.row.has(flag::WRITE));

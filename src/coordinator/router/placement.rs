@@ -93,8 +93,7 @@ impl Router {
             }
             match self.place(found, args) {
                 Place::Local(its) if *node.get_or_insert(its) == its => {}
-                _ if matches!(found.full_name, "select" | "ping" | "echo" | "time" | "unwatch") => {
-                }
+                _ if found.row.has(flag::ANY_NODE) => {}
                 _ => return None,
             }
         }

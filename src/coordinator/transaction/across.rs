@@ -9,9 +9,9 @@ mod sort;
 mod streams;
 mod values;
 
-use crate::command::{Apart, Found, Group, Lock, flag};
+use crate::command::{Across, Found};
 use crate::coordinator::transaction::txn::{Halt, Mode, Txn};
-use crate::resp::Args;
+use crate::resp::{Args, Error};
 use bytes::Bytes;
 use nodes::Nodes;
 
@@ -21,23 +21,24 @@ pub(super) async fn execute(
     request @ (found, args): (Found, Args<'_>),
     mode: Mode<'_>,
 ) -> Result<Bytes, Halt> {
-    let (row, nodes) = (found.row, &mut Nodes::new(txn, mode));
-    let takes = row.touches.first().is_some_and(|touch| touch.flags.contains(&"delete"));
-    match row.apart {
-        Some(Apart::Each(each, _)) => streams::read(nodes, request, each).await,
-        Some(Apart::Refuse { absent, .. }) => values::carry(nodes, request, takes, absent).await,
-        None if row.name == "json.mset" => documents::set_all(nodes, args).await,
-        None if row.lock == Lock::All => sort::sort(nodes, request).await,
-        None if takes || (row.group == Group::String && row.has(flag::WRITE)) => {
-            let if_absent = job::without_keys(mode.proto, args);
-            let reply = match row.touches.len() {
-                _ if if_absent.starts_with(b"-") => None,
-                _ if !takes => Some(elements::set_pairs(nodes, request).await?),
-                1 => elements::pop_first(nodes, request).await?,
-                _ => elements::transfer(nodes, request).await?,
-            };
-            Ok(reply.unwrap_or(if_absent))
-        }
-        None => values::compute(nodes, request).await,
+    let nodes = &mut Nodes::new(txn, mode);
+    match found.across {
+        Across::Read | Across::Store { .. } => return values::compute(nodes, request).await,
+        Across::Sort => return sort::sort(nodes, request).await,
+        Across::SetDocuments => return documents::set_all(nodes, args).await,
+        Across::Rename { .. } | Across::Copy(_) => return values::carry(nodes, request).await,
+        Across::ReadStreams(each, _) => return streams::read(nodes, request, each).await,
+        Across::SetPairs | Across::PopFirst | Across::MoveElement | Across::Delete => {}
     }
+    // The remaining strategies never run the handler on the values, so this run checks the arguments.
+    let if_absent = job::without_keys(mode.proto, args);
+    let reply = match found.across {
+        _ if if_absent.starts_with(b"-") => None,
+        Across::SetPairs => Some(elements::set_pairs(nodes, request).await?),
+        Across::PopFirst => elements::pop_first(nodes, request).await?,
+        Across::MoveElement => elements::transfer(nodes, request).await?,
+        // Deletions do not depend on each other, so the planner has split them.
+        _ => return Err(Halt::Fail(Error::CROSS_SLOT)),
+    };
+    Ok(reply.unwrap_or(if_absent))
 }

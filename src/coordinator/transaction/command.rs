@@ -1,7 +1,7 @@
 //! Executes any command but a script within a transaction across nodes.
 
 use super::across;
-use crate::command::{Found, Lock, Route};
+use crate::command::{Across, Found, Route};
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::merged;
 use crate::coordinator::plan::transaction::{Origin, Source};
@@ -55,7 +55,7 @@ async fn send(
     }
     let is_joint = match found.row.route {
         // SORT may read keys that it does not name.
-        Route::OneSlot if found.row.lock == Lock::All => true,
+        _ if matches!(found.across, Across::Sort) => true,
         Route::OneSlot | Route::Combine => txn.router.only_node(found, args)?.is_none(),
         _ => false,
     };

@@ -2,7 +2,7 @@
 //! have the same effects.
 
 use crate::cluster::failover::records::REPLY_BYTES_MAX;
-use crate::command::{self, Actor, Context, Found, all, flag};
+use crate::command::{self, Action, Actor, Context, Found, all, flag};
 use crate::node::{blocking, transaction};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::server::{Server, Session};
@@ -199,7 +199,7 @@ fn apply_step(
     }
     cx.keyspace.is_muted = !step.events.is_empty();
     // PFMERGE, unlike the others that store a whole value, counts as changing the one that is there.
-    let target = (found.full_name == "larder|put" && step.events != "$:pfadd").then(|| args.at(2));
+    let target = (found.action == Action::PutValue && step.events != "$:pfadd").then(|| args.at(2));
     let mut overwritten = target.map(|key| (cx.keyspace.overwritten(key), key));
     let output = execute(cx, (found, args), (step, step.db), Some(stats));
     cx.keyspace.is_muted = false;

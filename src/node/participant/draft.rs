@@ -4,7 +4,7 @@
 use super::apply::{execute, request};
 use super::{condense, listing};
 use crate::cluster::slot_of;
-use crate::command::{Context, Found, Route, flag, glob_matches, lookup};
+use crate::command::{Action, Context, Found, Route, flag, glob_matches, lookup};
 use crate::config::Setting;
 use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Reply, parse_int};
@@ -102,14 +102,14 @@ impl<'a> Drafter<'a, '_> {
             self.execute(&mut keyspace, request, (step, step.db))
         };
         // The commit takes leases from the layers, so of their commands only the write of a fill is left.
-        let is_fill = row.name == "leaseset" && output.as_bytes().starts_with(b":1");
+        let is_fill = found.action == Action::Fill && output.as_bytes().starts_with(b":1");
         if !has_effect(found) || row.has(flag::FILLS) && !is_fill {
             self.work.bytes -= args.payload_len() + size_of::<Step>();
             if row.has(flag::WRITE) {
                 *self.work.replaced.entry(found.id).or_default() += 1;
             }
             step.request = None;
-        } else if row.name == "spop" {
+        } else if found.action == Action::RandomPop {
             let key = args.at(1).to_vec();
             self.fix_choice(step, &key, output.as_bytes());
         } else if is_fill {
@@ -163,8 +163,7 @@ impl<'a> Drafter<'a, '_> {
 
     fn with_keys(&mut self, request: (Found, Args<'_>), step: &Step) -> Result<Output, Error> {
         let (found, args) = request;
-        // These name a second database.
-        let is_open = matches!(found.row.name, "move" | "copy");
+        let is_open = found.row.has(flag::NAMES_DB);
         let dbs = if is_open { 0..DATABASES_MAX as u8 } else { step.db..step.db + 1 };
         let of_db = |db| found.row.keys.positions(args).map(move |at| (db, args.at(at)));
         let keys: BTreeSet<(u8, &[u8])> = dbs.flat_map(of_db).collect();
@@ -288,14 +287,14 @@ impl<'a> Drafter<'a, '_> {
             db.filter(|&db| usize::from(db) < DATABASES_MAX)
         };
         let is_plain = args.len() == 1 + usize::from(args.is(1, "ASYNC") || args.is(1, "SYNC"));
-        match (found.row.name, db(1).zip(db(2))) {
-            ("flushdb", _) if is_plain => *self.work.layer(step.db) = Layer::default(),
-            ("flushall", _) if is_plain => {
+        match (found.action, db(1).zip(db(2))) {
+            (Action::FlushDb, _) if is_plain => *self.work.layer(step.db) = Layer::default(),
+            (Action::FlushAll, _) if is_plain => {
                 self.work.layers =
                     (0..DATABASES_MAX as u8).map(|db| (db, Layer::default())).collect();
             }
-            ("swapdb", Some((first, second))) if first == second => {}
-            ("swapdb", Some((first, second))) => {
+            (Action::SwapDbs, Some((first, second))) if first == second => {}
+            (Action::SwapDbs, Some((first, second))) => {
                 let layer = std::mem::take(self.work.layer(first));
                 *self.work.layer(first) = std::mem::replace(self.work.layer(second), layer);
                 for db in [first, second] {

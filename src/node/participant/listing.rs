@@ -1,7 +1,7 @@
 //! KEYS, SCAN, DBSIZE and RANDOMKEY in a transaction: what the store replies, corrected by the drafts.
 
 use super::apply::execute;
-use crate::command::{Context, Found, GlobPattern, lookup, scan_cursor};
+use crate::command::{Action, Context, Found, GlobPattern, lookup, scan_cursor};
 use crate::resp::raw::{elements, int, text};
 use crate::resp::{Args, ArgsBuf, Output, Reply};
 use crate::slot::{SLOTS, slot_of};
@@ -78,7 +78,7 @@ pub(super) fn list(
             .map(|found| execute(cx, (found, args.args()), place, None))
             .unwrap_or_default()
     };
-    if found.row.name == "randomkey" {
+    if found.action == Action::RandomKey {
         match random_key(layer, &mut ask) {
             Some(key) => reply.bulk(&key),
             None => reply.null(),
@@ -128,13 +128,13 @@ fn correct(
     stored: &[u8],
     reply: &mut Reply<'_>,
 ) -> Option<()> {
-    let keys = match found.row.name {
-        "dbsize" => {
+    let keys = match found.action {
+        Action::CountKeys => {
             reply.int((count_others(layer, stored) + layer.present.len()) as i64);
             return Some(());
         }
-        "keys" => Filter::matching(args.at(1)).keys(layer, stored)?,
-        "scan" => {
+        Action::ListKeys => Filter::matching(args.at(1)).keys(layer, stored)?,
+        Action::ScanSlots => {
             let [next, keys] = <[_; 2]>::try_from(elements(stored)?).ok()?;
             let next = text(&stored[next])?;
             reply.array(2);

@@ -234,7 +234,7 @@ impl<S: Service> Connection<S> {
             if let Some(caching) = &mut self.session.caching
                 && self.session.queue.is_none()
             {
-                caching.end_command(request.found.map_or("", |found| found.full_name));
+                caching.end_command(request.found.map(|found| &found.row.spec));
             }
             let found = request.found.filter(|_| outcome != Outcome::Refused);
             if is_seen || self.session.listens {

@@ -95,8 +95,7 @@ impl<S: Service> Connection<S> {
         let writes = writes((found, args)) || queue.is_some_and(|queue| queued(queue).any(writes));
         let is_client = !self.session.is_coordinator() && !self.session.client.is_inner();
         // Without a password, other servers count as clients until they have logged in.
-        let is_login = matches!(found.full_name, "larder|challenge" | "larder|prove");
-        is_client && !is_login && self.worker.server.pause.holds(writes, now)
+        is_client && !found.row.is_member_login() && self.worker.server.pause.holds(writes, now)
     }
 
     /// Begins the pause that the last requests have caused, if any.

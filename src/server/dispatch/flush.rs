@@ -3,18 +3,19 @@
 
 use super::{Call, Outcome};
 use crate::cluster::metadata::{Edit, Edited};
+use crate::command::{Action, Found};
 use crate::resp::{Args, Error};
 use crate::server::metadata::retry_soon;
 use tokio::sync::oneshot::{Receiver, error::TryRecvError};
 
 /// Returns `None` once the flush itself may run.
 #[cold]
-pub(super) fn drop_indexes(call: &mut Call<'_>, args: Args<'_>) -> Option<Outcome> {
+pub(super) fn drop_indexes(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Option<Outcome> {
     if call.pending.is_none() {
         let is_valid =
             args.len() == 1 || args.len() == 2 && (args.is(1, "ASYNC") || args.is(1, "SYNC"));
-        let has_their_keys =
-            call.server.store.is_none() && (call.session.db() == 0 || args.is(0, "FLUSHALL"));
+        let has_their_keys = call.server.store.is_none()
+            && (call.session.db() == 0 || found.action == Action::FlushAll);
         let ids = Some(call.server.search.ids())
             .filter(|ids| is_valid && has_their_keys && !ids.is_empty())?;
         *call.pending = Some(Box::new(call.server.metadata.submit(Edit::DropIndexes(ids))));

@@ -144,8 +144,8 @@ impl Caching {
 
     /// Ends the effect of CLIENT CACHING after a request. CLIENT commands do not end it, but requests that fail do.
     /// `name` is the full name of the command, empty if there is none.
-    pub(crate) fn end_command(&mut self, name: &str) {
-        self.is_given &= name.starts_with("client|");
+    pub(crate) fn end_command(&mut self, spec: Option<&Spec>) {
+        self.is_given &= spec.is_some_and(|spec| spec.has(flag::KEEPS_CACHING));
     }
 
     /// Returns the client's number in the store if the keys that a command reads are tracked.

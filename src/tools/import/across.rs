@@ -8,7 +8,7 @@ use super::skipped::name_key;
 use super::target::{Stored, Target};
 use super::wire::items;
 use crate::client::reply::Reply;
-use crate::command::{Found, sort_lookup};
+use crate::command::{Across, Found, Group, sort_lookup};
 use crate::resp::{Args, parse_int};
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
@@ -23,10 +23,10 @@ pub(super) fn apply(
     let (name, mut keys) = (found.full_name, found.row.keys.positions(args));
     let is_short = args.from(0).all(|arg| arg.len() <= target.bulk_max);
     let mut step = |args: &[&[u8]]| target.apply(Some(name), (db, args[1]), args);
-    match name {
+    match found.across {
         _ if !is_short => compute(target, scratch, db, found, args),
-        "del" | "unlink" => keys.try_for_each(|at| step(&[b"UNLINK", args.at(at)])),
-        "mset" | "msetnx" | "msetex" => {
+        Across::Delete => keys.try_for_each(|at| step(&[b"UNLINK", args.at(at)])),
+        Across::SetPairs => {
             let options = keys.clone().last().map_or(args.len(), |last| last + 2)..args.len();
             let options = options.filter(|&at| !args.is(at, "NX") && !args.is(at, "XX"));
             keys.try_for_each(|at| {
@@ -35,14 +35,14 @@ pub(super) fn apply(
                 step(&std::iter::once(&b"SET"[..]).chain(rest).collect::<Vec<_>>())
             })
         }
-        "json.mset" => keys.try_for_each(|at| {
+        Across::SetDocuments => keys.try_for_each(|at| {
             step(&Vec::from_iter([args.at(0)].into_iter().chain(args.from(at).take(3))))
         }),
-        "smove" => {
+        Across::MoveElement if found.row.group == Group::Set => {
             step(&[b"SREM", args.at(1), args.at(3)])?;
             step(&[b"SADD", args.at(2), args.at(3)])
         }
-        "lmove" | "rpoplpush" => move_element(target, scratch, db, found, args),
+        Across::MoveElement => move_element(target, scratch, db, found, args),
         _ => compute(target, scratch, db, found, args),
     }
 }
@@ -78,8 +78,9 @@ fn compute(
     args: Args<'_>,
 ) -> Result<()> {
     let (keys, mut read, mut written) = (found.row.keys, BTreeSet::new(), BTreeSet::new());
-    // It overwrites its keys, but may depend on them: by XX, KEEPTTL and the like.
-    let has_conditions = found.full_name == "msetex";
+    // Such a command overwrites its keys, but its options may depend on them: XX, KEEPTTL and the like.
+    let has_conditions =
+        matches!(found.across, Across::SetPairs) && found.row.run.check_slots.is_some();
     for (&range, touch) in keys.ranges.iter().zip(found.row.touches) {
         let names = keys.positions_in(range, args).map(|at| args.at(at));
         if has_conditions || !touch.flags.contains(&"OW") {
@@ -92,7 +93,7 @@ fn compute(
     scratch.now = target.time.min(target.now());
     read.iter().try_for_each(|key| fetch(target, scratch, db, key))?;
     let mut matched = BTreeSet::new();
-    if found.full_name == "sort" {
+    if matches!(found.across, Across::Sort) {
         matched = keys_of_patterns(scratch, db, args)?;
     }
     matched.iter().try_for_each(|key| fetch(target, scratch, db, key))?;
@@ -100,7 +101,8 @@ fn compute(
         let key = name_key(db, keys.first(args).unwrap_or_default());
         format!("cannot apply {} to {key}", found.full_name.to_uppercase())
     })?;
-    let other_db = (3..args.len()).rfind(|&at| found.full_name == "copy" && args.is(at, "DB"));
+    let other_db =
+        (3..args.len()).rfind(|&at| matches!(found.across, Across::Copy(_)) && args.is(at, "DB"));
     let to = other_db.and_then(|at| parse_int(args.get(at + 1)?)).map_or(db, |db| db as u64);
     // Deleting first leaves room for a renamed value.
     for key in &written {

@@ -7,7 +7,7 @@ use super::propagated::{self, number};
 use super::scratch::Scratch;
 use super::sink::{Node, Sink};
 use super::skipped::name_key;
-use crate::command::{Found, Group, flag, renames};
+use crate::command::{Across, Found, Group, flag, renames};
 use crate::config::{format_size, read_text};
 use crate::dump::aof::{Truncated, is_manifest, listed, read_commands};
 use crate::dump::rdb::{Key, Reader, Record};
@@ -226,7 +226,7 @@ impl State {
         }
         let mut keys = found.row.keys.positions(args).map(|at| args.at(at));
         let why = match keys.find_map(|key| self.missing.get(&db)?.get(key)) {
-            _ if matches!(found.full_name, "del" | "unlink") && db >= DATABASES_MAX as u64 => {
+            _ if matches!(found.across, Across::Delete) && db >= DATABASES_MAX as u64 => {
                 return Ok(());
             }
             _ if db.max(to) >= DATABASES_MAX as u64 => "a database above 63".to_owned(),

@@ -5,7 +5,7 @@ use super::scratch::Scratch;
 use super::skipped::name_key;
 use super::target::Target;
 use super::{across, indexes};
-use crate::command::Found;
+use crate::command::{Action, Found};
 use crate::resp::{Args, ArgsBuf};
 use crate::slot::slot_of;
 use anyhow::{Context, Result, bail};
@@ -60,7 +60,7 @@ impl Replay {
         }
         // XCLAIM takes no time of delivery that is in the future. The source ran it no earlier than that.
         let time = target.time;
-        if found.full_name == "xclaim" && args.is(6, "TIME") {
+        if found.action == Action::Claim && args.is(6, "TIME") {
             target.time = time.max(number(args, 7).unwrap_or(0));
         }
         let applied = target.apply(Some(found.full_name), (self.db, key), &words);

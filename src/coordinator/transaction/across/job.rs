@@ -2,8 +2,7 @@
 
 use super::nodes::{Fetched, Nodes, unexpected};
 use crate::cluster::slot_of;
-use crate::collections::Kind;
-use crate::command::{Found, Group, Scratch, flag, lookup};
+use crate::command::{Across, Found, Group, Scratch, flag, lookup};
 use crate::config::{self, Setting};
 use crate::coordinator::plan::gather::MERGED_HERE_MAX;
 use crate::coordinator::transaction::txn::{Halt, When};
@@ -53,18 +52,6 @@ fn destination<'a>((found, args): (Found, Args<'a>)) -> Option<&'a [u8]> {
         row.keys.ranges.iter().zip(row.touches).filter(|(_, touch)| !touch.flags.contains(&"RO"));
     let last = written.flat_map(|(&range, _)| row.keys.positions_in(range, args)).max();
     last.filter(|_| row.has(flag::WRITE)).map(|at| args.at(at))
-}
-
-/// Returns the keyspace event for a stored result, with its class.
-fn event(found: Found) -> String {
-    match found.row.name {
-        "bitop" => "$:set".to_owned(),
-        "pfmerge" => "$:pfadd".to_owned(),
-        "sort" => "l:sortstore".to_owned(),
-        "georadius" | "georadiusbymember" => "z:georadiusstore".to_owned(),
-        name if found.row.group.kind() == Kind::Set => format!("s:{name}"),
-        name => format!("z:{name}"),
-    }
 }
 
 struct Job {
@@ -150,8 +137,9 @@ pub(super) async fn execute(
         let done = tokio::task::spawn_blocking(move || job.run(&mut Scratch::default())).await;
         done.map_err(|_| Error::new("ERR the reply can't be computed"))??
     };
+    let event = if let Across::Store { event } = found.across { event } else { "l:sortstore" };
     match (target.filter(|_| !reply.starts_with(b"-")), result) {
-        (Some(key), Some(value)) => nodes.put(key, value, &event(found)).await?,
+        (Some(key), Some(value)) => nodes.put(key, value, event).await?,
         (Some(key), None) => nodes.write(&[b"UNLINK", key], "").await?,
         (None, _) => {}
     }

@@ -2,7 +2,7 @@
 
 use super::job;
 use super::nodes::Nodes;
-use crate::command::{Found, copy_options};
+use crate::command::{Across, Found, copy_options};
 use crate::config::Setting;
 use crate::coordinator::transaction::txn::Halt;
 use crate::resp::raw::encode_error;
@@ -31,11 +31,10 @@ pub(super) async fn compute(
 pub(super) async fn carry(
     nodes: &mut Nodes<'_>,
     (found, args): (Found, Args<'_>),
-    renames: bool,
-    if_absent: &'static [u8],
 ) -> Result<Bytes, Halt> {
     let (source, target, source_db) = (args.at(1), args.at(2), nodes.db);
-    let is_rename = found.row.name == "rename";
+    let renames = matches!(found.across, Across::Rename { .. });
+    let is_rename = matches!(found.across, Across::Rename { replaces: true });
     let (target_db, replaces) = match copy_options(args, nodes.setting(Setting::Databases)) {
         Ok((db, replaces)) => (db.unwrap_or(source_db), replaces || is_rename),
         Err(error) => return Ok(encode_error(&error)),
@@ -47,7 +46,7 @@ pub(super) async fn carry(
     let bytes_max = if is_refused { 0 } else { nodes.setting(Setting::ProtoMaxBulkLen) };
     let (what, event) = if renames { ("KEY", "g:rename_to") } else { ("VALUE", "g:copy_to") };
     let value = match nodes.fetch_one((source, what, None), bytes_max).await? {
-        None => return Ok(Bytes::from_static(if_absent)),
+        None => return Ok(Bytes::from_static(found.across.reply_without_source())),
         Some(_) if is_refused => return Ok(Bytes::from(":0\r\n")),
         Some(value) => value,
     };

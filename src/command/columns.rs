@@ -1,0 +1,291 @@
+//! A row as the command table writes it.
+//!
+//! Released programs may construct a [`Command`], so that type cannot get another field. The table therefore consists
+//! of the private [`Row`], from which the public rows are derived at compile time. Code that must treat a command in
+//! its own way reads a column of the row, and never compares the name: `tests/tidy/names.rs` checks that.
+
+use super::row::{Check, Command, Handler, Run};
+use crate::spec::{Apart, Each, Group, Keys, Lock, Merge, Route, Spec, flag};
+use crate::state::Topic;
+
+/// How a command runs if its keys are on several nodes and depend on each other. `coordinator/transaction/across.rs`
+/// and `tools/import/across.rs` implement each strategy.
+#[derive(Clone, Copy)]
+pub(crate) enum Across {
+    /// Runs on copies of the values, and changes no key.
+    Read,
+    /// Runs on copies of the values, and stores the result in one key.
+    Store {
+        /// The keyspace event for that key, as `class:name`.
+        event: &'static str,
+    },
+    /// Selects the elements at the node of the key, and then fetches the keys that the patterns name.
+    Sort,
+    /// Deletes each key.
+    Delete,
+    /// Sets each key to the next argument. A condition such as NX must hold for all keys.
+    SetPairs,
+    /// Checks the changes of all documents, and then applies them.
+    SetDocuments,
+    /// Pops from the first key that exists.
+    PopFirst,
+    /// Moves one element from the first key to the second.
+    MoveElement,
+    /// Moves the value of the first key to the second.
+    Rename {
+        /// Whether an existing second key is replaced.
+        replaces: bool,
+    },
+    /// Copies the value of the first key to the second. The function checks the options.
+    Copy(Check),
+    /// Sends a request for each stream, and merges the replies.
+    ReadStreams(Each, Merge),
+}
+
+impl Across {
+    /// Returns the reply of `Rename` or `Copy` if the first key does not exist.
+    pub(crate) const fn reply_without_source(self) -> &'static [u8] {
+        if matches!(self, Across::Copy(_)) { b":0\r\n" } else { b"-ERR no such key\r\n" }
+    }
+
+    /// Returns what a coordinator without transactions can do for keys in several slots.
+    const fn apart(self) -> Option<Apart> {
+        let absent = self.reply_without_source();
+        match self {
+            Across::Rename { .. } => Some(Apart::Refuse { check: |_| Ok(()), absent }),
+            Across::Copy(check) => Some(Apart::Refuse { check, absent }),
+            Across::ReadStreams(each, merge) => Some(Apart::Each(each, merge)),
+            _ => None,
+        }
+    }
+}
+
+/// What runs a command that needs more than a handler gets: its connection, the cluster, or time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Runner {
+    /// The handler of the row.
+    Handler,
+    /// Waits for standbys and append-only files: `server/replicas.rs`.
+    Wait,
+    /// At a member of a cluster, edits the stored settings: `server/metadata.rs`.
+    EditSettings,
+    /// At a member of a cluster, edits the stored users: `server/metadata.rs`.
+    EditUsers,
+    /// Drops the indexes of search, and then runs the handler: `server/dispatch/flush.rs`.
+    Flush,
+    /// Waits for a snapshot: `server/saving.rs`.
+    Save,
+    /// Turns the connection into an export: `server/export.rs`.
+    Export,
+    /// Turns a member's connection into the replication stream to a standby: `server/standby.rs`.
+    Replicate,
+    /// Runs as a series of SCAN and UNLINK: `server/dispatch/purge.rs`.
+    Purge,
+    /// Executes a step of a transaction across nodes: `node/participant.rs`.
+    TxnStep,
+    /// Executes the importer's command in its arguments: `node/intake.rs`.
+    Apply,
+    /// Asks all nodes about an index: `coordinator/commands/searching.rs`.
+    Search(SearchCommand),
+    /// Computes a node's share of a search: `node/search.rs`.
+    SearchAtNode,
+}
+
+/// The commands of search that clients send.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SearchCommand {
+    List,
+    Create,
+    Drop,
+    Info,
+    Query,
+}
+
+/// What a command does, for code that follows or foresees it without running the handler: the write set of a
+/// transaction, an import, or a coordinator.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Action {
+    /// The flags and keys of the row say enough.
+    Plain,
+    FlushDb,
+    FlushAll,
+    SwapDbs,
+    CountKeys,
+    ListKeys,
+    /// Lists keys slot by slot, with a cursor.
+    ScanSlots,
+    RandomKey,
+    /// Removes random members, so executing it again would remove others.
+    RandomPop,
+    /// Sets a key if its fill lease holds.
+    Fill,
+    /// Stores a value that comes from another node.
+    PutValue,
+    /// Stores a piece of an importer's large value.
+    PutPiece,
+    /// Claims entries of a stream, at a time of delivery that the request may name.
+    Claim,
+    /// Runs a script, and undoes it if it needs other nodes.
+    TryScript,
+    /// Begins or ends subscriptions of this kind.
+    Subscription(Topic),
+    /// Begins a transaction.
+    Multi,
+    /// Decides whether the next reads are tracked.
+    Caching,
+    /// Replies after all invalidations that are due, since client-side caches rely on that.
+    Ping,
+}
+
+/// Whether a command works while a member has no leader, or withholds its keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Outage {
+    /// The route and flags of the row decide.
+    Default,
+    /// It works in both cases, since it only sets up a connection or helps to find out what is wrong.
+    Works,
+    /// It works while the keys are withheld, since an operator may need it to end that.
+    WorksWithoutKeys,
+    /// It works without a leader. While the keys are withheld, it fails: as in Redis, that tells clients to wait.
+    WorksWithoutLeader,
+    /// It works while the keys are withheld. Its reply names keys, so without a leader it works only before the first
+    /// grant, when there are none.
+    WorksUntilGranted,
+}
+
+/// A command or subcommand. Only `spec` and `run` are public.
+pub(super) struct Row {
+    pub(super) spec: Spec,
+    pub(super) run: Run,
+    pub(super) subcommands: &'static [Row],
+    pub(super) across: Across,
+    pub(super) runner: Runner,
+    pub(super) action: Action,
+    pub(super) outage: Outage,
+}
+
+/// Fills an array until its rows are derived.
+const PLACEHOLDER: Row =
+    row(("", 0, 0, "", "", ""), Group::Generic, Keys::NONE, Route::Local, Lock::None, |_, _, _| {
+        Ok(())
+    });
+
+/// The descriptive part of a row: name, arity, flags, since, syntax, summary.
+pub(super) type About = (&'static str, i16, u64, &'static str, &'static str, &'static str);
+
+/// Returns a row with the defaults in all other columns.
+pub(super) const fn row(
+    about: About,
+    group: Group,
+    keys: Keys,
+    route: Route,
+    lock: Lock,
+    handler: Handler,
+) -> Row {
+    let (name, arity, flags, since, syntax, summary) = about;
+    let spec = Spec {
+        name,
+        arity,
+        keys,
+        flags,
+        group,
+        since,
+        route,
+        lock,
+        syntax,
+        summary,
+        touches: &[],
+        apart: None,
+    };
+    let run = Run {
+        handler,
+        check_slots: None,
+        combine: None,
+        wait: None,
+        walk: None,
+        burst: None,
+        follow: None,
+        growth: None,
+        runs: None,
+    };
+    Row {
+        spec,
+        run,
+        subcommands: &[],
+        across: Across::Read,
+        runner: Runner::Handler,
+        action: Action::Plain,
+        outage: Outage::Default,
+    }
+}
+
+impl Row {
+    pub(super) const fn across(self, across: Across) -> Row {
+        Row { across, ..self }
+    }
+
+    /// Also sets the flags that the runner needs.
+    pub(super) const fn run_by(mut self, runner: Runner) -> Row {
+        self.spec.flags |= match runner {
+            Runner::Wait => flag::REPLICAS,
+            Runner::Flush => flag::FLUSH,
+            Runner::EditUsers | Runner::Save | Runner::Purge => flag::BARRIER,
+            Runner::Export | Runner::Replicate => flag::BARRIER,
+            Runner::Search(_) | Runner::SearchAtNode => flag::SEARCH | flag::BARRIER,
+            Runner::Handler | Runner::EditSettings | Runner::TxnStep | Runner::Apply => 0,
+        };
+        Row { runner, ..self }
+    }
+
+    pub(super) const fn does(self, action: Action) -> Row {
+        Row { action, ..self }
+    }
+
+    pub(super) const fn in_outage(self, outage: Outage) -> Row {
+        Row { outage, ..self }
+    }
+
+    const fn public(&self, inherited_flags: u64, subcommands: &'static [Command]) -> Command {
+        let (flags, apart) = (self.spec.flags | inherited_flags, self.across.apart());
+        Command { spec: Spec { flags, apart, ..self.spec }, run: Run { ..self.run }, subcommands }
+    }
+}
+
+/// Returns the number of subcommands of all rows.
+pub(super) const fn count_subcommands(rows: &[Row]) -> usize {
+    let (mut count, mut at) = (0, 0);
+    while at < rows.len() {
+        count += rows[at].subcommands.len();
+        at += 1;
+    }
+    count
+}
+
+/// Derives the public rows of all `N` subcommands, container by container.
+pub(super) const fn public_subcommands<const N: usize>(rows: &[Row]) -> [Command; N] {
+    let (mut all, mut next, mut at) = ([const { PLACEHOLDER.public(0, &[]) }; N], 0, 0);
+    while at < rows.len() {
+        let (Row { spec, subcommands, .. }, first) = (&rows[at], next);
+        while next - first < subcommands.len() {
+            all[next] = subcommands[next - first].public(spec.flags & flag::INHERITED, &[]);
+            next += 1;
+        }
+        at += 1;
+    }
+    all
+}
+
+/// Derives the public rows of all `N` commands. `rest` is the result of [`public_subcommands`].
+pub(super) const fn public_commands<const N: usize>(
+    rows: &[Row],
+    mut rest: &'static [Command],
+) -> [Command; N] {
+    let (mut all, mut at) = ([const { PLACEHOLDER.public(0, &[]) }; N], 0);
+    while at < N {
+        let own;
+        (own, rest) = rest.split_at(rows[at].subcommands.len());
+        all[at] = rows[at].public(0, own);
+        at += 1;
+    }
+    all
+}
