@@ -139,6 +139,7 @@
 //! - [`collections`]: lists, sets, hashes, sorted sets and streams as data structures.
 //! - `net`: the byte streams below all connections.
 //! - `durable`: changes of files and directories that survive a power cut.
+//! - `feature`: the feature level from which a cluster has each feature.
 //! - [`slot`]: the hash slots of keys.
 //! - `glob`: the patterns of keys and channels.
 //! - `short`: compares and copies short byte strings.
@@ -181,6 +182,7 @@ mod deprecated;
 pub mod dump;
 mod durable;
 mod extensions;
+mod feature;
 mod glob;
 pub mod inspect;
 mod journal;

@@ -44,8 +44,6 @@ pub(crate) use request::{Request, TIMEOUT_DEFAULT};
 pub(crate) use scan::{Scope, answer};
 pub(crate) use schema::Schema;
 
-/// The feature level from which a cluster can have indexes.
-pub(crate) const LEVEL: u16 = 3;
 /// The names under which RDB files of Redis have indexes, and the dictionaries for spelling.
 pub(crate) const RDB_MODULES: [&str; 2] = ["ft_index0", "scdtype00"];
 pub(crate) const NOT_IN_FILES: &str = "Search indexes are not read from a file: run FT.CREATE again, or import from the running server.";

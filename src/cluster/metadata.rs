@@ -10,15 +10,12 @@
 
 use super::migration::colocation::{self, Proposal};
 use crate::acl;
+use crate::feature::Feature;
 use crate::report::AutomaticRule;
 use crate::search::{Definition, Definitions};
 use crate::slot::Rules;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The highest feature level that this release supports. At level 0, a cluster has no metadata. From level 2 on, its
-/// tables have tenures. From level 3 on, standbys get completion records, and the leader replaces voters by itself.
-pub(crate) const LEVEL: u16 = 3;
 
 /// Identifies a state of the metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +37,11 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
+    /// Returns whether the feature level has turned a feature on.
+    pub(crate) fn supports(&self, feature: Feature) -> bool {
+        feature.is_on_at(self.level)
+    }
+
     /// Returns whether `other` lacks edits that this has, and so must not replace it.
     pub(crate) fn supersedes(&self, other: &Stamp) -> bool {
         if self.is_leased != other.is_leased {

@@ -29,6 +29,7 @@ use crate::cluster::{
     SILENT_MS, SlotSet, Transfers, capacity, now_ms,
 };
 use crate::config::{LOG_NEEDS_LEVEL, Setting};
+use crate::feature::Feature;
 use crate::migration::transfer::copier::Copier;
 use crate::migration::transfer::removal::remove_keys;
 use crate::migration::transfer::{self, among};
@@ -379,7 +380,9 @@ impl Driver {
     /// Ends a node whose log could never be loaded.
     fn check_level(&self) {
         let (server, table) = (&self.server, self.lease.cluster_table());
-        let is_old = table.epoch > 0 && !table.has_tenures() && server.metadata.level() < 2;
+        let is_old = table.epoch > 0
+            && !table.has_tenures()
+            && !server.metadata.supports(Feature::AppendOnlyFiles);
         if is_old && server.config.number_of(Setting::Appendonly) != 0 && !server.has_failed() {
             tracing::error!("--appendonly: {LOG_NEEDS_LEVEL}");
             server.fail();

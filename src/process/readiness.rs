@@ -6,6 +6,7 @@ use super::{banner, file, uniform};
 use crate::cluster::{ClusterHandle, ClusterTable, Owner, SLOTS};
 use crate::config::Setting;
 use crate::durable::deferred;
+use crate::feature::Feature;
 use crate::logging::{self, say};
 use crate::net::StdStream;
 use crate::persistence;
@@ -45,7 +46,7 @@ pub(super) async fn announce(plan: &Plan, running: &Running) {
         let flags = tokio::spawn(uniform::submit(main.clone()));
         let is_whole_cluster =
             plan.preset == Preset::Up || plan.preset == Preset::Server && plan.join.is_empty();
-        if is_whole_cluster && main.metadata.level() > 0 {
+        if is_whole_cluster && main.metadata.supports(Feature::Metadata) {
             drop(flags.await);
         }
     }

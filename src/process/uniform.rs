@@ -3,6 +3,7 @@
 use super::options::Options;
 use crate::cluster::metadata::Edit;
 use crate::config::{Misuse, PARAMS};
+use crate::feature::Feature;
 use crate::resp::ErrorCode;
 use crate::server::{Role, Server};
 use anyhow::{Result, bail};
@@ -43,7 +44,7 @@ pub(super) async fn submit(server: Arc<Server>) {
             let view = cluster.cluster_view();
             view.table.is_parked() || !view.down.is_empty()
         };
-        while !metadata.was_granted() || metadata.level() == 0 || is_starting() {
+        while !metadata.was_granted() || !metadata.supports(Feature::Metadata) || is_starting() {
             sleep(CHECK_INTERVAL).await;
         }
         if metadata.current().settings.get(&name).is_some_and(|stored| stored.value == value) {

@@ -7,6 +7,7 @@ use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS};
 use crate::command::{self, Found, NOT_UPGRADED, Outage, Route, Runner, flag};
 use crate::durable::deferred;
+use crate::feature::Feature;
 use crate::resp::{Args, Error, Output, Reply};
 use crate::state::{IN_DOUBT, LOADING, Phase, Role, Server, Session};
 use crate::stats::WorkerStats;
@@ -119,7 +120,7 @@ pub(super) fn edit_of(
     if found.runner != Runner::EditUsers {
         return command::metadata_edit(server, args);
     }
-    if server.metadata.level() == 0 {
+    if !server.metadata.supports(Feature::Metadata) {
         return Err(Error::new(NOT_UPGRADED));
     }
     if let Some(why) = deferred::reason() {

@@ -8,6 +8,7 @@ use crate::config::Setting;
 use crate::config::file::FILE;
 use crate::durable::deferred;
 use crate::extensions::ExtensionType;
+use crate::feature::Feature;
 use crate::resp::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -115,18 +116,19 @@ impl Server {
 
     /// Returns whether nodes keep completion records, by which requests outlast a failover.
     pub(crate) fn hides_failovers(&self) -> bool {
-        self.metadata.level() >= 3
+        self.metadata.supports(Feature::CompletionRecords)
             && self.cluster_handle().is_some_and(|it| it.routes.borrow().has_pairs())
     }
 
     /// Refuses a type of values while the cluster may have members that cannot hold it.
     pub(crate) fn check_level_of(&self, extension: &ExtensionType) -> Result<(), Error> {
-        if self.metadata.level() >= extension.level || self.cluster_handle().is_none() {
+        if self.metadata.supports(extension.feature) || self.cluster_handle().is_none() {
             return Ok(());
         }
         Err(Error::from(format!(
             "ERR {} values need feature level {}: when all members run this release, run `larder cluster upgrade`",
-            extension.category, extension.level
+            extension.category,
+            extension.feature.level()
         )))
     }
 

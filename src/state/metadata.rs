@@ -3,6 +3,7 @@
 use super::colocation::AwareClients;
 use crate::cluster::metadata::{Edit, Edited, Metadata};
 use crate::cluster::now_ms;
+use crate::feature::Feature;
 use crate::resp::Error;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -52,6 +53,12 @@ impl MetadataHandle {
     #[inline]
     pub(crate) fn level(&self) -> u16 {
         self.level.load(Relaxed)
+    }
+
+    /// Returns whether the feature level has turned a feature on.
+    #[inline]
+    pub(crate) fn supports(&self, feature: Feature) -> bool {
+        feature.is_on_at(self.level())
     }
 
     pub(crate) fn current(&self) -> Arc<Metadata> {

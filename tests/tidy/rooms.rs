@@ -40,6 +40,7 @@ const ROOMS: &[&str] = &[
     "collections",
     "net",
     "durable",
+    "feature",
     "slot",
     "glob",
     "short",

@@ -5,6 +5,7 @@ use super::patience::Fate;
 use super::patience::Rank;
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::tenures::Tenure;
+use crate::feature::Feature;
 
 impl<T: TableAuthority> Authority<T> {
     /// Sets the cluster's feature level.
@@ -13,7 +14,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     pub(super) fn records_tenures(&self) -> bool {
-        self.level >= 2 || self.decider.cluster_table().has_tenures()
+        Feature::Terms.is_on_at(self.level) || self.decider.cluster_table().has_tenures()
     }
 
     pub(super) fn tenure(&self, id: NodeId) -> Option<Tenure> {

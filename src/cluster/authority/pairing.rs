@@ -6,6 +6,7 @@ use super::matching::{Market, Site};
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::pairs::{Report, Stream};
 use crate::cluster::protocol::message::Heartbeat;
+use crate::feature::Feature;
 
 /// The longest pause before a standby is filled again. It doubles with each stream that fails before it is in sync.
 const REFILL_MAX_MS: u64 = 16_000;
@@ -66,7 +67,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the next table, if owners should get standbys, or better ones.
     pub(super) fn paired(&mut self, now_ms: u64) -> Option<ClusterTable> {
-        let is_wanted = self.level > 0 && !self.is_stopping();
+        let is_wanted = Feature::Standbys.is_on_at(self.level) && !self.is_stopping();
         if !is_wanted || !self.peers.values().any(|peer| self.is_standby(peer)) {
             return None;
         }

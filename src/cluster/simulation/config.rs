@@ -3,6 +3,7 @@
 use super::super::rules::Rules;
 use crate::cluster::failover::tenures::Source;
 use crate::config::Recovery;
+use crate::feature::Feature;
 use std::ops::Range;
 
 /// The size of a world, and what can happen in it.
@@ -54,7 +55,7 @@ pub(super) struct Config {
 impl Config {
     /// Returns whether handovers are confirmed, and slots come back otherwise.
     pub(super) fn gives_back(&self) -> bool {
-        self.pairs.standbys > 0 || self.level >= 2
+        self.pairs.standbys > 0 || Feature::Terms.is_on_at(self.level)
     }
 }
 

@@ -4,6 +4,7 @@ use super::super::{Epoch, SlotSet};
 use super::node::{Copies, Reply, Request, Taken};
 use super::world::{Event, Packet, World};
 use crate::cluster::failover::pairs::{Duty, Heritage};
+use crate::feature::Feature;
 use std::collections::{BTreeMap, VecDeque};
 
 /// How long an owner waits for its standby, for that to be filled, and for a next owner.
@@ -103,7 +104,7 @@ impl World {
                 };
             }
             Duty::Receive { ref from, .. } => {
-                let has_backlog = self.config.level >= 2;
+                let has_backlog = Feature::Terms.is_on_at(self.config.level);
                 let node = self.node(process);
                 node.lease.set_followed(has_backlog.then_some(from.id));
                 if !(has_backlog && had_copy) {
@@ -148,7 +149,7 @@ impl World {
     pub(super) fn is_confirmed(&mut self, process: usize, key: usize) -> bool {
         let Sender { changed, acked, .. } = &self.replication(process).sender;
         [None, Some(key)].iter().all(|key| changed.get(key) <= Some(acked))
-            && self.config.level >= 2
+            && Feature::Terms.is_on_at(self.config.level)
     }
 
     pub(super) fn journal_key(&mut self, process: usize, key: Option<usize>) {

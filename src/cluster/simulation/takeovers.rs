@@ -6,6 +6,7 @@ use super::fault::{Fault, KINDS};
 use super::history::{Outcome, lost_writes, out_of_turn, stale_reads};
 use super::safety::from_environment;
 use super::world::{Config, Event, World};
+use crate::feature::Feature;
 
 const SECOND: u64 = 1_000_000;
 /// By then, all standbys are in sync.
@@ -102,7 +103,7 @@ impl World {
         let lost = lost_writes(ops, keys, excuses);
         let lost =
             lost.first().map(|&(write, read)| format!("{:?} misses {:?}", ops[read], ops[write]));
-        let needless = self.needless.first().filter(|_| self.config.level >= 2);
+        let needless = self.needless.first().filter(|_| Feature::Terms.is_on_at(self.config.level));
         let needless = needless
             .map(|(time, host)| format!("host {host} is given up at {time} us, without need"));
         stale

@@ -7,6 +7,7 @@ use crate::config::{
     Access, Config, Effect, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, Scope, Setting, Trait,
     asks_for_log, find_named,
 };
+use crate::feature::Feature;
 use crate::glob::Pattern;
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
@@ -144,7 +145,7 @@ fn check_level(server: &Server, changes: &mut Vec<(&Param, &str)>) -> Result<(),
         let reason = match server.cluster_handle() {
             _ if param.normalize(value) == Ok(server.value_in_force(param)) => continue,
             None => "it needs a cluster, not a fixed list or a node on its own",
-            Some(_) if server.metadata.level() == 0 => {
+            Some(_) if !server.metadata.supports(Feature::Metadata) => {
                 "raise the feature level first, by `larder cluster upgrade`"
             }
             Some(_) => "it holds for the whole cluster: set it at a coordinator, outside MULTI",
@@ -152,9 +153,9 @@ fn check_level(server: &Server, changes: &mut Vec<(&Param, &str)>) -> Result<(),
         return Err(failed(param.name, reason));
     }
     let logs = changes.iter().find(|(param, value)| asks_for_log(param, value));
-    if let Some((param, _)) =
-        logs.filter(|_| server.cluster_handle().is_some() && server.metadata.level() < 2)
-    {
+    if let Some((param, _)) = logs.filter(|_| {
+        server.cluster_handle().is_some() && !server.metadata.supports(Feature::AppendOnlyFiles)
+    }) {
         return Err(failed(param.name, LOG_NEEDS_LEVEL));
     }
     Ok(())

@@ -2,11 +2,12 @@
 
 use super::NO_MEMBER;
 use super::config::{changes, note_for_rewrite, reconfigure};
-use crate::cluster::metadata::{Edit, LEVEL};
+use crate::cluster::metadata::Edit;
 use crate::command::is_logging;
 use crate::command::row::Context;
 use crate::command::users::password_change;
 use crate::config::{Param, Setting, asks_for_log, find};
+use crate::feature::{Feature, LEVEL};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
 
@@ -53,7 +54,7 @@ pub(crate) fn edit(server: &Server, args: Args<'_>) -> Result<Option<Edit>, Erro
 
 /// Returns the edit that stores the values of a CONFIG SET, if the cluster is to store any.
 fn edit_of(server: &Server, changes: &[(&Param, &str)]) -> Option<Edit> {
-    if server.role == Role::Node || server.metadata.level() == 0 {
+    if server.role == Role::Node || !server.metadata.supports(Feature::Metadata) {
         return None;
     }
     let stored = changes.iter().filter(|(param, _)| param.is_of_cluster());

@@ -13,6 +13,7 @@ use crate::coordinator::plan::{Planned, Stop};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::lane::{self, Lane};
 use crate::durable::deferred;
+use crate::feature::Feature;
 use crate::resp::{self, Args, ArgsBuf, Error, ErrorCode, Output, Proto, Reply, raw};
 use crate::search::{
     self, Allowance, Answer, Definition, Known, Question, Request, Schema, Wanted,
@@ -185,10 +186,10 @@ impl Task {
     async fn create(&self, args: Args<'_>) -> Result<(), Error> {
         let definition = Definition::new(args)?;
         self.check_prefixes(&Schema::parse(&definition.arguments)?)?;
-        if self.server().metadata.level() < search::LEVEL {
+        if !self.server().metadata.supports(Feature::Search) {
             return Err(Error::from(format!(
                 "ERR indexes need feature level {}: when all members run this release, run `larder cluster upgrade`",
-                search::LEVEL
+                Feature::Search.level()
             )));
         }
         edit(self.server(), Edit::CreateIndex(definition)).await

@@ -5,6 +5,7 @@ use super::waiters::{Delegations, Waiters};
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::side::Side;
+use crate::feature::Feature;
 use crate::resp::{Proto, Socket};
 use crate::server::descriptors::Purpose;
 use crate::server::sleep;
@@ -77,7 +78,8 @@ impl BlockedLink {
     fn needs_link(&self) -> bool {
         let control = self.control();
         !self.delegations.is_empty()
-            || control.node().id.is_some() && control.server.metadata.level() > 0
+            || control.node().id.is_some()
+                && control.server.metadata.supports(Feature::DelegatedPops)
     }
 
     /// Keeps the node connected while clients wait.

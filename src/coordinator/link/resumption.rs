@@ -12,6 +12,7 @@ use super::{Link, State};
 use crate::cluster::failover::records::{Remedy, Unanswered, remedies};
 use crate::command::{Group as Family, flag, lookup};
 use crate::coordinator::backend::handshake::{converse, text_of, within};
+use crate::feature::Feature;
 use crate::net::Stream;
 use crate::resp::raw::{encode_error, text};
 use crate::resp::{Decoder, ErrorCode, Limits};
@@ -67,7 +68,7 @@ fn is_awaited(request: &InFlight<Target>) -> bool {
 
 impl Link {
     fn wants_records(&self) -> bool {
-        self.has_pairs.get() && self.control.server.metadata.level() >= 3
+        self.has_pairs.get() && self.control.server.metadata.supports(Feature::CompletionRecords)
     }
 
     /// Registers the connection for completion records, if that is due.

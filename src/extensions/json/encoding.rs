@@ -8,6 +8,7 @@ use super::value::Json;
 use crate::extensions::interface::{
     Assembler, Extension, ExtensionRef, ExtensionType, Field, FieldWriter, LoadError,
 };
+use crate::feature::Feature;
 use std::borrow::Cow;
 
 pub(crate) static TYPE: ExtensionType = ExtensionType {
@@ -17,7 +18,7 @@ pub(crate) static TYPE: ExtensionType = ExtensionType {
     module_files: &["rejson.so", "librejson.so", "libjson.so"],
     prefix: "json",
     category: "json",
-    level: 3,
+    feature: Feature::Documents,
     // Both Redis and Valkey read this version.
     rdb_version: 3,
     load,

@@ -3,12 +3,13 @@
 
 use super::Driver;
 use crate::cluster::LEASE_MS;
-use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata};
+use crate::cluster::metadata::{Edit, EditId, Edited, Metadata};
 use crate::cluster::migration::colocation::Stage;
 use crate::cluster::migration::colocation::planner::{Plan, Planner, Reason, Setback, Situation};
 use crate::cluster::status::machines::Register;
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
 use crate::config::Setting;
+use crate::feature::{Feature, LEVEL};
 use crate::membership::metadata::ballot::{Ballot, Refusal, Step};
 use crate::membership::metadata::edits::edited;
 use crate::membership::metadata::replica::{EDIT_MS, Taken};
@@ -121,7 +122,7 @@ impl<N: Connections> Driver<N> {
         // In a large cluster, the register would be half of each grant. It is repeated for those who have missed a change.
         let is_due = !self.network.is_large()
             || now_ms().saturating_sub(decides.register_ms) % REGISTER_EVERY_MS < LEASE_MS
-            || stamp.level < 3
+            || !stamp.supports(Feature::SparseRegistry)
             || held != stamp
             || grant.update.is_some();
         let is_told = grant.lease_ms == 0 && id != self.cluster.id && is_due;
@@ -142,10 +143,12 @@ impl<N: Connections> Driver<N> {
                 "members of an earlier release are refused at feature level {level}: upgrade {refused}"
             ));
         }
-        let needs = match level {
-            0 => "which users, stored settings, standbys and transactions across nodes need",
-            1 => "at which silent or stopped nodes keep their keys",
-            _ => "at which requests wait out a failover, and voters are spread over zones",
+        let needs = if !Feature::Metadata.is_on_at(level) {
+            "which users, stored settings, standbys and transactions across nodes need"
+        } else if !Feature::Terms.is_on_at(level) {
+            "at which silent or stopped nodes keep their keys"
+        } else {
+            "at which requests wait out a failover, and voters are spread over zones"
         };
         (level < LEVEL && self.blockers().is_empty()).then(|| {
             format!(
@@ -178,7 +181,9 @@ impl<N: Connections> Driver<N> {
     pub(super) fn take_offer(&mut self, from: NodeId, grant: &Grant, offer: &Offer) -> bool {
         self.cluster.level_advice.lock().clone_from(&offer.advice);
         self.cluster.waits.lock().clone_from(&offer.waits);
-        if from != self.cluster.id && (offer.register.is_some() || offer.stamp.level < 3) {
+        if from != self.cluster.id
+            && (offer.register.is_some() || !offer.stamp.supports(Feature::SparseRegistry))
+        {
             // An authority of an earlier release chooses no masters.
             self.follow_register(offer.register.as_ref().unwrap_or(&Register::default()));
         }
@@ -297,7 +302,10 @@ impl<N: Connections> Driver<N> {
             metadata.proposal.as_ref().is_some_and(|it| it.stage > Some(Stage::Search));
         editor.plan.take_if(|_| is_wanted && !is_under_way);
         let is_free = !is_wanted && editor.current.is_none() && editor.plan.is_none();
-        if !is_free || metadata.stamp.level < 2 || now < editor.planned_ms + TICK_MS {
+        if !is_free
+            || !metadata.stamp.supports(Feature::ColocationChanges)
+            || now < editor.planned_ms + TICK_MS
+        {
             return;
         }
         let surveys: Vec<_> = self.roll.surveys(now).collect();
@@ -339,7 +347,11 @@ impl<N: Connections> Driver<N> {
             roll: &self.roll,
             table: self.follower.cluster_table(),
             is_whole,
-            outdated: if current.stamp.level < 2 { &blockers } else { &[] },
+            outdated: if current.stamp.supports(Feature::ColocationChanges) {
+                &[]
+            } else {
+                &blockers
+            },
         };
         let step = match &next {
             Ok(Some(wanted)) if id != own || editor.plan.is_some() => ballot.step(wanted),

@@ -9,6 +9,7 @@ use super::super::wire::{Answer, Request};
 use super::Driver;
 use super::authority::{AuthorityState, SECOND};
 use crate::cluster::{ClusterTable, JoinFailure, NodeId};
+use crate::feature::Feature;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -34,7 +35,7 @@ impl<N: Connections> Driver<N> {
             || self.is_in_group()
             || self.enrolment.has_cluster()
             || self.follower.cluster_table().epoch > 0
-            || self.server.metadata.level() > 0;
+            || self.server.metadata.supports(Feature::Metadata);
         (self.data.is_some() && !has_cluster).then(|| self.network.seats())
     }
 

@@ -14,6 +14,7 @@ use crate::cluster::{
     VotersChange, keep_votes, next_change_with, now_ms, outage,
 };
 use crate::config::Setting;
+use crate::feature::Feature;
 use crate::membership::network::connections::{Channel, Connections};
 use crate::membership::raft::{Event, Group, Leader, VoterAddress};
 
@@ -374,7 +375,10 @@ impl<N: Connections> Driver<N> {
             next_change_with(own, &raft_members, &candidates, &self.pending_orders, || {
                 let (view, register) =
                     (self.cluster.cluster_view(), self.cluster.register.lock().clone());
-                let status = view.status.as_ref().filter(|_| self.server.metadata.level() >= 3)?;
+                let status = view
+                    .status
+                    .as_ref()
+                    .filter(|_| self.server.metadata.supports(Feature::VoterPlacement))?;
                 better_voters(own, &raft_members, &candidates, &register.locations(status), dead)
             });
         let Some(change) = group.unfinished().or(wanted) else {

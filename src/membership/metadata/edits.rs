@@ -3,6 +3,7 @@
 use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
 use crate::config::{LOG_NEEDS_LEVEL, Setting, asks_for_log, find, format_size};
+use crate::feature::{Feature, LEVEL};
 use crate::search::add_definition;
 use crate::server::now_us;
 use crate::slot::overlap;
@@ -33,7 +34,7 @@ pub(crate) fn edited(
             return Ok(copy.stamp.supersedes(&current.stamp).then_some(*copy));
         }
         Edit::Upgrade(level) if level <= current.stamp.level => return Ok(None),
-        Edit::Upgrade(level) if level > crate::cluster::metadata::LEVEL => {
+        Edit::Upgrade(level) if level > LEVEL => {
             return Err("ERR the authority runs an earlier release: upgrade it first".to_owned());
         }
         Edit::Upgrade(_) if !blockers.is_empty() => {
@@ -43,7 +44,9 @@ pub(crate) fn edited(
             ));
         }
         Edit::Upgrade(level) => next.stamp.level = level,
-        _ if current.stamp.level == 0 => return Err(crate::command::NOT_UPGRADED.to_owned()),
+        _ if !current.stamp.supports(Feature::Metadata) => {
+            return Err(crate::command::NOT_UPGRADED.to_owned());
+        }
         Edit::Seed(_) if current.users.is_some() => return Ok(None),
         Edit::Seed(text) => set_users(&mut next, &text)?,
         Edit::Users(change) => {
@@ -120,7 +123,7 @@ fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String>
         return Err(format!("argument must be at most {VALUE_BYTES_MAX} bytes"));
     }
     let logs = find(name.as_bytes()).is_some_and(|param| asks_for_log(param, value));
-    if logs && level < 2 {
+    if logs && !Feature::AppendOnlyFiles.is_on_at(level) {
         return Err(LOG_NEEDS_LEVEL.to_owned());
     }
     let saves =

@@ -1,12 +1,13 @@
 //! A member's side: applies the metadata that grants bring, keeps a copy, and sends the edits of its clients.
 
 use crate::acl::{Change, DEFAULT, parse_line};
-use crate::cluster::metadata::{Edit, EditId, Edited, LEVEL, Metadata, Stamp, StoredSetting};
+use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp, StoredSetting};
 use crate::cluster::migration::colocation::{Survey, Vote};
 use crate::cluster::{ClusterTable, Grant, LEASE_MS, now_ms};
 use crate::command::{adopt_setting, is_own_parameter};
 use crate::config::file::has_open_default;
 use crate::config::{PARAMS, Param, Setting};
+use crate::feature::{Feature, LEVEL};
 use crate::membership::disk::DataDir;
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::spawn_blocking;
@@ -101,7 +102,10 @@ impl Replica {
     ) -> Result<Self> {
         let data = settings.data.as_ref();
         let mut metadata = data.map(DataDir::metadata).transpose()?.unwrap_or_default();
-        if settings.kind == Kind::Authority && table.epoch == 0 && metadata.stamp.level == 0 {
+        if settings.kind == Kind::Authority
+            && table.epoch == 0
+            && !metadata.stamp.supports(Feature::Metadata)
+        {
             metadata = first_metadata(&server);
             data.map(|data| data.write_metadata(&metadata)).transpose()?;
         }
@@ -203,7 +207,7 @@ impl Replica {
             (self.is_compared, self.is_seeded) = (true, true);
             self.compare_users();
         }
-        if offer.stamp.level > 0 && !self.is_seeded && self.sending.is_none() {
+        if offer.stamp.supports(Feature::Metadata) && !self.is_seeded && self.sending.is_none() {
             drop(shared.submit(Edit::Seed(self.own_users.clone())));
         }
         shared.renew(grant.sent_ms + LEASE_MS);

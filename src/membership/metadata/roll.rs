@@ -1,9 +1,10 @@
 //! Which metadata each process has, according to its heartbeats. Every coordinator keeps this, as it may be the next
 //! leader.
 
-use crate::cluster::metadata::{LEVEL, Stamp};
+use crate::cluster::metadata::Stamp;
 use crate::cluster::migration::colocation::{Survey, Vote};
 use crate::cluster::{ClusterTable, FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role};
+use crate::feature::LEVEL;
 use crate::membership::wire::Holding;
 use std::collections::{BTreeMap, BTreeSet};
 

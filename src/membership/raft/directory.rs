@@ -6,6 +6,7 @@ use super::types::{Entry, LogId, Proposal, VoterAddress, VoterSets, mark, voters
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, ClusterTable, GroupRule, Mark, NodeId, VoterId, holds};
 use crate::durable::sync_directory;
+use crate::feature::Feature;
 use crate::membership::disk::{self, DataDir};
 use anyhow::{Context, Result, bail};
 use openraft::entry::RaftPayload;
@@ -136,7 +137,9 @@ impl VoterDir {
         let first = CommittedLeaderId::new(0, 0);
         let voters = BTreeMap::from([(self.id(), endpoint)]);
         let membership = openraft::Membership::from(voters);
-        let patch = (metadata.stamp.level > 0)
+        let patch = metadata
+            .stamp
+            .supports(Feature::Metadata)
             .then(|| Box::new(metadata.patch_since(&Metadata::default())));
         let proposal =
             Proposal { leader: first, expected: 0, update: table.update_since(0), patch };

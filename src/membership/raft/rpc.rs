@@ -6,6 +6,7 @@ use super::types::{
 };
 use super::{ANSWER, Frame, TaskEvent};
 use crate::cluster::{Mark, NodeId, VoterId};
+use crate::feature::Feature;
 use crate::membership::tasks::{now, timeout};
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
@@ -216,9 +217,9 @@ impl RaftNetwork<Tables> for RpcClient {
     ) -> Result<SnapshotResponse<VoterId>, StreamingError<Tables, Fatal<VoterId>>> {
         let last = snapshot.meta.last_log_id;
         let (table, metadata) = *snapshot.snapshot;
-        let call = match metadata.stamp.level {
-            0 => Call::Snapshot(vote, snapshot.meta, table),
-            _ => Call::SnapshotWithMetadata(vote, snapshot.meta, table, metadata.into()),
+        let call = match metadata.stamp.supports(Feature::Metadata) {
+            false => Call::Snapshot(vote, snapshot.meta, table),
+            true => Call::SnapshotWithMetadata(vote, snapshot.meta, table, metadata.into()),
         };
         let answer = tokio::select! {
             biased;

@@ -1,6 +1,7 @@
 //! What is atomic across nodes.
 
 use crate::config::{Atomicity, Param, Setting};
+use crate::feature::Feature;
 use crate::state::Server;
 
 impl Atomicity {
@@ -24,10 +25,10 @@ impl Server {
     /// Returns the level in force. Outside a cluster, and until its feature level is raised, nodes have no locks.
     #[inline]
     pub(crate) fn atomicity(&self) -> Atomicity {
-        if self.metadata.level() == 0 {
-            Atomicity::Node
-        } else {
+        if self.metadata.supports(Feature::Transactions) {
             self.config.choice_of(Setting::Atomicity)
+        } else {
+            Atomicity::Node
         }
     }
 }

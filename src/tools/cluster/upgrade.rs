@@ -4,6 +4,7 @@ use super::overview::{ask, description};
 use crate::client::ClientOptions;
 use crate::client::connection::Connection;
 use crate::cluster::Description;
+use crate::feature::Feature;
 use crate::logging::print_line;
 use anyhow::{Context, Result, bail};
 use std::process::ExitCode;
@@ -15,7 +16,7 @@ use std::process::ExitCode;
 /// The server cannot be reached, or not all members support the level.
 pub(crate) fn upgrade(options: &ClientOptions) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
-        let had_atomicity = description(&mut connection).is_ok_and(|it| it.feature_level > 0);
+        let had_atomicity = description(&mut connection).is_ok_and(|it| Feature::Transactions.is_on_at(it.feature_level));
         match ask(&mut connection, &["LARDER", "UPGRADE"]) {
             Err(error) if error.to_string().contains("unknown subcommand") => {
                 bail!("{} runs an earlier release: upgrade all members first", connection.addr())
