@@ -1,7 +1,9 @@
-//! Transactions across nodes, at their coordinator. `txn` locks slots and commits; the other modules execute a command, a
-//! queue or a script within one. Which requests need one is decided by `router/scope.rs`.
+//! Transactions across nodes, at their coordinator. `txn` repeats an `attempt`, which locks slots and commits. The other
+//! modules execute a command, a queue or a script within an attempt.
+//! Which requests need one is decided by `router/scope.rs`.
 
 mod across;
+pub(super) mod attempt;
 pub(super) mod command;
 pub(super) mod queue;
 mod script;
@@ -10,12 +12,14 @@ pub(super) mod txn;
 use super::plan::gather::Caller;
 use super::router::Router;
 use crate::command::Found;
+use crate::command::scripting::program::Catalog;
 use crate::resp::ArgsBuf;
 use crate::server::Client;
 use crate::stats::Timestamp;
+use attempt::{Attempt, Mode, Room, When};
 use std::rc::Rc;
 use std::sync::Arc;
-use txn::{Mode, Txn, When};
+use txn::Txn;
 
 /// Executes a request for a database in a transaction, and replies.
 pub(super) async fn run_transaction(
@@ -24,16 +28,19 @@ pub(super) async fn run_transaction(
     caller: Caller,
     (found, request, db): (Found, ArgsBuf, u8),
 ) {
-    let txn = Txn::new(&router, caller.is_quiet);
-    let mode = Mode { db, proto: caller.proto(), events: "" };
-    let attempt = async |txn: &mut Txn| {
+    let room = if found.row.run.runs.is_some() { Room::Unneeded } else { Room::Needed };
+    let (txn, mode) = (Txn::new(&router, caller.is_quiet, room), Mode::new(db, caller.proto()));
+    let run = async |attempt: &mut Attempt| {
         let args = request.args();
         let origin = match found.row.run.runs {
-            Some(_) => script::run(txn, &client, (found, args), mode).await?,
-            None => command::submit(txn, (found, args), mode, When::AtCommit).await?,
+            Some(_) => {
+                script::run(attempt, (&client, &mut Catalog::default()), (found, args), mode)
+                    .await?
+            }
+            None => command::submit(attempt, (found, args), mode, When::AtCommit).await?,
         };
-        Ok(origin.reply(mode.proto, &txn.commit_for(&client).await?))
+        Ok(origin.reply(mode.proto, &attempt.commit_for(&client).await?))
     };
-    let reply = txn.complete(attempt).await.unwrap_or_else(|failure| failure.encode());
+    let reply = txn.complete(run).await.unwrap_or_else(|failure| failure.encode());
     caller.answer(&reply, Timestamp::now());
 }

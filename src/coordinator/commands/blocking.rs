@@ -25,7 +25,7 @@ use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Stop, one_slot};
 use crate::coordinator::router::Router;
-use crate::coordinator::transaction::txn::Mode;
+use crate::coordinator::transaction::attempt::Mode;
 use crate::resp::raw::{elements, encode_error, is_busy, text};
 use crate::resp::{
     Args, EXEC, Error, ErrorCode, MULTI, Output, Proto, Reply, encode, is_nothing, why_discarded,
@@ -244,7 +244,7 @@ impl Waiting {
     }
 
     fn mode(&self) -> Mode<'static> {
-        Mode { db: self.blocked.db, proto: self.caller.proto(), events: "" }
+        Mode::new(self.blocked.db, self.caller.proto())
     }
 
     /// Counts the client as blocked. Only after its first attempt: whoever sees that it is blocked expects it to get what

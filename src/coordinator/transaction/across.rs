@@ -10,18 +10,18 @@ mod streams;
 mod values;
 
 use crate::command::{Across, Found};
-use crate::coordinator::transaction::txn::{Halt, Mode, Txn};
+use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode};
 use crate::resp::{Args, Error};
 use bytes::Bytes;
 use nodes::Nodes;
 
 /// Executes a command within a transaction. Returns its reply, which may be an error.
 pub(super) async fn execute(
-    txn: &mut Txn,
+    attempt: &mut Attempt,
     request @ (found, args): (Found, Args<'_>),
     mode: Mode<'_>,
 ) -> Result<Bytes, Halt> {
-    let nodes = &mut Nodes::new(txn, mode);
+    let nodes = &mut Nodes::new(attempt, mode);
     match found.across {
         Across::Read | Across::Store { .. } => return values::compute(nodes, request).await,
         Across::Sort => return sort::sort(nodes, request).await,

@@ -6,35 +6,36 @@ use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::merged;
 use crate::coordinator::plan::transaction::{Origin, Source};
 use crate::coordinator::plan::{Planned, Scan, Stop};
-use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
+use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When, slots_of};
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error};
 use bytes::Bytes;
 
 /// Adds a command to a transaction. Returns where its reply comes from: with [`When::Now`], not from the commit.
 pub(crate) async fn submit(
-    txn: &mut Txn,
+    attempt: &mut Attempt,
     request: (Found, Args<'_>),
     mode: Mode<'_>,
     when: When,
 ) -> Result<Origin, Halt> {
     let origin = match request.0.row.route {
-        Route::Cursor => Origin::Known(Box::pin(scan(txn, request, mode)).await?),
-        _ => send(txn, request, mode, when).await?,
+        Route::Cursor => Origin::Known(Box::pin(scan(attempt, request, mode)).await?),
+        _ => send(attempt, request, mode, when).await?,
     };
-    txn.track_read(request)?;
+    attempt.track_read(request)?;
     Ok(origin)
 }
 
 /// Executes SCAN at as many nodes as its COUNT needs.
 async fn scan(
-    txn: &mut Txn,
+    attempt: &mut Attempt,
     (found, args): (Found, Args<'_>),
     mode: Mode<'_>,
 ) -> Result<Bytes, Halt> {
-    let mut scan = Scan::new(txn.router.server(), args);
-    while let Origin::Known(reply) = send(txn, (found, scan.request()), mode, When::Now).await? {
-        if !scan.add(reply, txn.router.routes().table()) {
+    let mut scan = Scan::new(attempt.router.server(), args);
+    while let Origin::Known(reply) = send(attempt, (found, scan.request()), mode, When::Now).await?
+    {
+        if !scan.add(reply, attempt.router.routes().table()) {
             break;
         }
     }
@@ -42,34 +43,34 @@ async fn scan(
 }
 
 async fn send(
-    txn: &mut Txn,
+    attempt: &mut Attempt,
     (found, args): (Found, Args<'_>),
     mode: Mode<'_>,
     when: When,
 ) -> Result<Origin, Halt> {
-    let epoch = txn.router.routes().table().epoch();
-    txn.note_keys(found, args);
-    txn.lock(slots_of(found, args)).await?;
-    if epoch != txn.router.routes().table().epoch() {
+    let epoch = attempt.router.routes().table().epoch();
+    attempt.note_keys(found, args);
+    attempt.lock(slots_of(found, args)).await?;
+    if epoch != attempt.router.routes().table().epoch() {
         return Err(Halt::Again);
     }
     let is_joint = match found.row.route {
         // SORT may read keys that it does not name.
         _ if matches!(found.across, Across::Sort) => true,
-        Route::OneSlot | Route::Combine => txn.router.only_node(found, args)?.is_none(),
+        Route::OneSlot | Route::Combine => attempt.router.only_node(found, args)?.is_none(),
         _ => false,
     };
     let planned = match is_joint {
         true => Err(Stop::Fail(Error::CROSS_SLOT)),
-        false => txn.router.plan(Class::Fast, found, mode.db, args),
+        false => attempt.router.plan(Class::Fast, found, mode.db, args),
     };
     let (parts, join) = match planned {
         Ok(Planned::Parts(parts, join)) => (parts, join),
         Ok(Planned::Here(reply)) => return Ok(Origin::Known(reply)),
         Ok(Planned::Local) => return Ok(Origin::Local),
         Err(Stop::Fail(error)) if error == Error::CROSS_SLOT => {
-            let reply = Box::pin(across::execute(txn, (found, args), mode)).await?;
-            txn.note_fetched(0)?;
+            let reply = Box::pin(across::execute(attempt, (found, args), mode)).await?;
+            attempt.note_fetched(0)?;
             return Ok(Origin::Known(reply));
         }
         Err(Stop::Fail(error)) if error != Error::CLUSTER_DOWN => {
@@ -77,18 +78,18 @@ async fn send(
         }
         Err(stop) => return Err(stop.into()),
     };
-    let parts: Vec<_> = parts.into_iter().map(|part| (txn.id_of(part.node), part)).collect();
+    let parts: Vec<_> = parts.into_iter().map(|part| (attempt.id_of(part.node), part)).collect();
     let mut sources = Vec::with_capacity(parts.len());
     for (node, mut share) in parts {
         let (request, mode) = (share.request.as_bytes(), Mode { db: share.db, ..mode });
-        let (part, element) = txn.send_part((node, found), request, mode, when).await?;
+        let (part, element) = attempt.send_part((node, found), request, mode, when).await?;
         sources.push(Source { part, element, keys: share.keys });
     }
     if when != When::Now {
         let own = matches!(found.row.route, Route::LocalAndNodes(_));
         return Ok(Origin::Nodes { sources, join, own });
     }
-    let replies: Vec<_> = txn.replies().await?.into_iter().map(Ok).collect();
+    let replies: Vec<_> = attempt.replies().await?.into_iter().map(Ok).collect();
     let keys: Vec<_> = sources.into_iter().map(|source| source.keys).collect();
     Ok(Origin::Known(merged(&join, mode.proto, &keys, &replies)))
 }

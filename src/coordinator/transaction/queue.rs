@@ -8,7 +8,8 @@ use crate::coordinator::backend::handshake::within;
 use crate::coordinator::plan::transaction::{Origin, Step, Transaction};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::lane::{Lanes, answer};
-use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
+use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, Room, When, slots_of};
+use crate::coordinator::transaction::txn::Txn;
 use crate::resp::{EXEC, Error, ErrorCode, MULTI};
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Client, Queue};
@@ -54,10 +55,12 @@ pub(crate) fn begin(router: &Rc<Router>, call: &mut Call<'_>, queue: &Queue) -> 
         lanes: lanes.and_then(|lanes| lanes.downcast().ok()),
         is_checked: false,
     };
-    let (txn, awaited) = (Txn::new(router, call.session.is_quiet), Awaited::default());
+    let needs_room = queued(queue).any(|(found, _)| found.row.has(flag::DENYOOM));
+    let room = if needs_room { Room::Needed } else { Room::Unneeded };
+    let (txn, awaited) = (Txn::new(router, call.session.is_quiet, room), Awaited::default());
     let result = awaited.clone();
     tokio::task::spawn_local(async move {
-        let executed = txn.complete(async |txn| exec.attempt(txn).await).await;
+        let executed = txn.complete(async |attempt| exec.run(attempt).await).await;
         result.set(Some(executed.map_err(failure)));
         exec.client.wake();
     });
@@ -77,43 +80,42 @@ fn failure(failure: Failure) -> Error {
 }
 
 impl Exec {
-    async fn attempt(&mut self, txn: &mut Txn) -> Result<Executed, Halt> {
-        if !self.is_watching(txn) {
+    async fn run(&mut self, attempt: &mut Attempt) -> Result<Executed, Halt> {
+        if !self.is_watching(attempt) {
             return Ok(None);
         }
-        txn.lock(self.slots.clone()).await?;
+        attempt.lock(self.slots.clone()).await?;
         let (mut session, mut steps) =
             (self.session, Vec::with_capacity(self.queue.commands.len()));
         let mut catalog = Catalog::default();
-        txn.needs_room = queued(&self.queue).any(|(found, _)| found.row.has(flag::DENYOOM));
         for (found, args) in queued(&self.queue) {
             catalog.follow(found, args);
-            let mode = Mode { db: session.db, proto: session.proto, events: "" };
+            let mode = Mode::new(session.db, session.proto);
             if let Some(follow) = found.row.run.follow {
-                follow(txn.router.server(), args, &mut session);
+                follow(attempt.router.server(), args, &mut session);
             }
             let origin = match found.row.run.runs {
                 Some(_) => {
-                    script::run_with(txn, (&self.client, &mut catalog), (found, args), mode).await?
+                    script::run(attempt, (&self.client, &mut catalog), (found, args), mode).await?
                 }
-                None => command::submit(txn, (found, args), mode, When::AtCommit).await?,
+                None => command::submit(attempt, (found, args), mode, When::AtCommit).await?,
             };
             if let Origin::Known(reply) = &origin {
-                txn.keep(reply.len())?;
+                attempt.keep(reply.len())?;
             }
             steps.push(Step { found, proto: mode.proto, origin });
         }
-        txn.prepare().await?;
-        if !self.is_watching(txn) || self.has_changed().await {
+        attempt.prepare().await?;
+        if !self.is_watching(attempt) || self.has_changed().await {
             return Ok(None);
         }
-        let replies = txn.commit_for(&self.client).await?.into_iter().map(Ok).collect();
-        Ok(Some((Transaction::committed(steps, txn.router.routes().shared_table()), replies)))
+        let replies = attempt.commit_for(&self.client).await?.into_iter().map(Ok).collect();
+        Ok(Some((Transaction::committed(steps, attempt.router.routes().shared_table()), replies)))
     }
 
     /// Returns false if the nodes cannot tell any more whether a watched key has changed.
-    fn is_watching(&self, txn: &Txn) -> bool {
-        let epoch = txn.router.routes().table().epoch();
+    fn is_watching(&self, attempt: &Attempt) -> bool {
+        let epoch = attempt.router.routes().table().epoch();
         self.lanes.as_ref().is_none_or(|lanes| lanes.epoch == epoch && !self.is_checked)
     }
 

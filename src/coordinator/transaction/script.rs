@@ -14,7 +14,7 @@ use crate::command::scripting::rules::KILLED;
 use crate::command::{Found, Runs};
 use crate::coordinator::backend::libraries;
 use crate::coordinator::plan::transaction::Origin;
-use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When, slots_of};
+use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When, slots_of};
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error};
 use crate::server::Client;
@@ -24,67 +24,53 @@ use thread::{Event, Run};
 
 const COMPARE: &[u8] = b"*3\r\n$6\r\nLARDER\r\n$6\r\nDIGEST\r\n$1\r\n0\r\n";
 
-/// Runs a client's script as all that a transaction does. Its reply, which may be an error, is known then.
+/// Runs a client's script. Its reply, which may be an error, is known then.
 pub(super) async fn run(
-    txn: &mut Txn,
-    client: &Arc<Client>,
-    request: (Found, Args<'_>),
-    mode: Mode<'_>,
-) -> Result<Origin, Halt> {
-    txn.needs_room = false;
-    run_with(txn, (client, &mut Catalog::default()), request, mode).await
-}
-
-/// Runs a script among other commands. Sets [`Txn::needs_room`] if full memory would have stopped it at a node.
-pub(super) async fn run_with(
-    txn: &mut Txn,
+    attempt: &mut Attempt,
     (client, catalog): (&Arc<Client>, &mut Catalog<'_>),
     request @ (found, args): (Found, Args<'_>),
     mode: Mode<'_>,
 ) -> Result<Origin, Halt> {
-    let (server, others_need_room) = (txn.router.server().clone(), txn.needs_room);
-    txn.note_keys(found, args);
-    txn.lock(slots_of(found, args)).await?;
+    let server = attempt.router.server().clone();
+    attempt.note_keys(found, args);
+    attempt.lock(slots_of(found, args)).await?;
     // An attempt that meets a lock need not take a thread.
-    txn.replies().await?;
+    attempt.replies().await?;
     if found.row.run.runs == Some(Runs::Function) {
-        Box::pin(update_libraries(txn, request, mode)).await?;
+        Box::pin(update_libraries(attempt, request, mode)).await?;
     }
     let admitted = catalog.find(&server, request).and_then(|(program, keys)| {
-        Ok((Calls::new(txn, client, (found, program.flags()), mode)?, program, keys))
+        Ok((Calls::new(attempt, client, (found, program.flags()), mode)?, program, keys))
     });
     let (mut calls, program, keys) = match admitted {
         Ok(admitted) => admitted,
         Err(error) => return Ok(Origin::Known(encode_error(&error))),
     };
     // An abort would not undo what a function does to the variables of its library.
-    let may_run_ahead = txn.may_run_ahead && program.function().is_none();
+    let may_run_ahead = attempt.may_run_ahead() && program.function().is_none();
     let run = Run::new(&server, program, args);
     let serving = async {
         let mut thread = run.start(calls.user(), keys, mode.proto, may_run_ahead).await?;
         loop {
             if !thread.has_event() {
                 // After a failed call, the script might never make another one.
-                txn.catch_up().await?;
+                attempt.catch_up().await?;
             }
             match thread.next().await? {
                 Event::Call(call, proto, when) => {
-                    txn.in_script = true;
-                    let reply = calls.execute(txn, call.args(), (proto, when)).await;
-                    txn.in_script = false;
-                    match (reply?, when) {
+                    match (calls.execute(attempt, call.args(), (proto, when)).await?, when) {
                         (reply, When::Never { raises }) if raises && reply.starts_with(b"-") => {
                             return Err(Halt::Overrun);
                         }
                         (_, When::Never { .. }) => {}
                         (reply, _) => {
                             // This reply may not have come from a node.
-                            txn.catch_up().await?;
+                            attempt.catch_up().await?;
                             thread.answer(reply);
                         }
                     }
                 }
-                Event::End(result) => return txn.catch_up().await.map(|()| result),
+                Event::End(result) => return attempt.catch_up().await.map(|()| result),
             }
         }
     };
@@ -93,7 +79,8 @@ pub(super) async fn run_with(
         result = Box::pin(serving) => result,
         error = run.supervise() => return Err(Halt::Fail(error)),
     };
-    let mut result = served.map_err(|halt| if run.is_killed() { halt } else { txn.blame(halt) })?;
+    let mut result =
+        served.map_err(|halt| if run.is_killed() { halt } else { attempt.blame(halt) })?;
     if run.is_killed() {
         let error = result.err().unwrap_or(KILLED);
         if calls.has_written {
@@ -102,22 +89,23 @@ pub(super) async fn run_with(
         result = Err(error);
     }
     calls.show();
-    txn.needs_room = others_need_room || calls.needs_room;
-    txn.repeats_if_full |= calls.needs_room;
+    if calls.needs_room {
+        attempt.need_room_for_script();
+    }
     Ok(Origin::Known(result.unwrap_or_else(|error| encode_error(&error))))
 }
 
 /// Adopts the libraries of a node, if they differ: one may just have been loaded through another coordinator.
 async fn update_libraries(
-    txn: &mut Txn,
+    attempt: &mut Attempt,
     (found, args): (Found, Args<'_>),
     mode: Mode<'_>,
 ) -> Result<(), Halt> {
     let slot = found.row.keys.first(args).map_or(0, slot_of);
-    let node = txn.router.node_of(&txn.router.routes(), slot)?;
-    let (id, control) = (txn.id_of(node), txn.router.routes().control(node));
-    txn.send_part((id, found), COMPARE, mode, When::Now).await?;
-    let (replies, server) = (txn.replies().await?, txn.router.server());
+    let node = attempt.router.node_of(&attempt.router.routes(), slot)?;
+    let (id, control) = (attempt.id_of(node), attempt.router.routes().control(node));
+    attempt.send_part((id, found), COMPARE, mode, When::Now).await?;
+    let (replies, server) = (attempt.replies().await?, attempt.router.server());
     if replies.iter().all(|reply| libraries::are_same(server, reply)) {
         return Ok(());
     }

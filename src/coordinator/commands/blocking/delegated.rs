@@ -6,7 +6,8 @@ use crate::command::flag;
 use crate::coordinator::link::blocked::BlockedLink;
 use crate::coordinator::link::waiters::Delegation;
 use crate::coordinator::link::wakeups::POLL;
-use crate::coordinator::transaction::txn::{Txn, When};
+use crate::coordinator::transaction::attempt::{Attempt, Room, When};
+use crate::coordinator::transaction::txn::Txn;
 use crate::resp::raw::{elements, encode_error, first_line, text};
 use crate::resp::{Args, ArgsBuf};
 use crate::server::sleep;
@@ -112,13 +113,11 @@ impl Waiting {
             // A moved element stays in its target, and a delivered entry stays pending.
             return if self.is_of_streams() { refusal } else { reply };
         };
-        let mut txn = Txn::new(&self.router, true);
-        txn.needs_room = false;
-        let attempt = async |txn: &mut Txn| {
-            txn.send(request.args(), self.mode(), When::AtCommit).await?;
-            txn.commit().await
+        let run = async |attempt: &mut Attempt| {
+            attempt.send(request.args(), self.mode(), When::AtCommit).await?;
+            attempt.commit().await
         };
-        if let Err(failure) = txn.complete(attempt).await {
+        if let Err(failure) = Txn::new(&self.router, true, Room::Unneeded).complete(run).await {
             tracing::warn!(
                 code = failure.into_error().code(),
                 "cannot put back what was popped for a client that has left"

@@ -1,7 +1,7 @@
 //! JSON.MSET, which sets all of its values or none. The nodes first check their shares, so no document has to move.
 
 use super::nodes::{BATCH, Nodes};
-use crate::coordinator::transaction::txn::Halt;
+use crate::coordinator::transaction::attempt::Halt;
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, ArgsBuf, Error};
 use bytes::Bytes;
@@ -22,7 +22,8 @@ pub(super) async fn set_all(nodes: &mut Nodes<'_>, args: Args<'_>) -> Result<Byt
             let check = [&[&b"LARDER"[..], b"CHECK-JSON"], &share[..]].concat();
             nodes.send(ArgsBuf::build(&check).args()).await?;
         }
-        if let Some(error) = nodes.txn.replies().await?.into_iter().find(|it| it.starts_with(b"-"))
+        if let Some(error) =
+            nodes.attempt.replies().await?.into_iter().find(|it| it.starts_with(b"-"))
         {
             return Ok(error);
         }

@@ -3,7 +3,7 @@
 use super::nodes::Nodes;
 use crate::collections::Kind;
 use crate::command::{Found, KeyRange};
-use crate::coordinator::transaction::txn::Halt;
+use crate::coordinator::transaction::attempt::Halt;
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, ArgsBuf, Error, put_bulk};
 use bytes::{Bytes, BytesMut};

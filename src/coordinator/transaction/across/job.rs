@@ -5,7 +5,7 @@ use crate::cluster::slot_of;
 use crate::command::{Across, Found, Group, Scratch, flag, lookup};
 use crate::config::{self, Setting};
 use crate::coordinator::plan::gather::MERGED_HERE_MAX;
-use crate::coordinator::transaction::txn::{Halt, When};
+use crate::coordinator::transaction::attempt::{Halt, When};
 use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Proto};
 use crate::stats::now_us;
@@ -106,9 +106,9 @@ async fn encodings(nodes: &mut Nodes<'_>, key: &[u8]) -> Result<Bytes, Halt> {
     let (request, mut encoded, mode) =
         (ArgsBuf::build(&ENCODINGS), BytesMut::new(), nodes.mode(""));
     request.args().encode_into(&mut encoded);
-    let to = (nodes.txn.owner(slot_of(key))?, lookup(request.args())?);
-    nodes.txn.send_part(to, &encoded, mode, When::Now).await?;
-    Ok(nodes.txn.replies().await?.pop().unwrap_or_default())
+    let to = (nodes.attempt.owner(slot_of(key))?, lookup(request.args())?);
+    nodes.attempt.send_part(to, &encoded, mode, When::Now).await?;
+    Ok(nodes.attempt.replies().await?.pop().unwrap_or_default())
 }
 
 /// Executes a command on a store that the commands in `values` have filled, and stores its result at the node.

@@ -4,7 +4,7 @@ use crate::collections::Kind;
 use crate::config::Setting;
 use crate::coordinator::plan::MEMORY_PER_BYTE;
 use crate::coordinator::plan::gather::too_large;
-use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When};
+use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When};
 use crate::resp::raw::{elements, int, text};
 use crate::resp::{Args, ArgsBuf, Error, Proto, is_nothing};
 use bytes::Bytes;
@@ -50,42 +50,43 @@ pub(super) fn unexpected(reply: &[u8]) -> Error {
 
 /// The nodes, as one command of a transaction uses them.
 pub(super) struct Nodes<'t> {
-    pub(super) txn: &'t mut Txn,
+    pub(super) attempt: &'t mut Attempt,
     pub(super) db: u8,
     pub(super) proto: Proto,
+    pub(super) in_script: bool,
     /// Bytes that count against `gather-max`.
     gathered: u64,
 }
 
 impl<'t> Nodes<'t> {
-    pub(super) fn new(txn: &'t mut Txn, mode: Mode<'_>) -> Self {
-        Nodes { txn, db: mode.db, proto: mode.proto, gathered: 0 }
+    pub(super) fn new(attempt: &'t mut Attempt, mode: Mode<'_>) -> Self {
+        Nodes { attempt, db: mode.db, proto: mode.proto, in_script: mode.in_script, gathered: 0 }
     }
 
     pub(super) fn setting(&self, id: Setting) -> u64 {
-        self.txn.router.server().config.number_of(id)
+        self.attempt.router.server().config.number_of(id)
     }
 
     pub(super) fn mode<'e>(&self, events: &'e str) -> Mode<'e> {
-        Mode { db: self.db, proto: self.proto, events }
+        Mode { db: self.db, proto: self.proto, events, in_script: self.in_script }
     }
 
-    /// Sends a command, whose reply comes from [`Txn::replies`].
+    /// Sends a command, whose reply comes from [`Attempt::replies`].
     pub(super) async fn send(&mut self, args: Args<'_>) -> Result<(), Halt> {
         let mode = self.mode("");
-        self.txn.send(args, mode, When::Now).await.map(drop)
+        self.attempt.send(args, mode, When::Now).await.map(drop)
     }
 
     /// Executes a command, and waits for its reply.
     pub(super) async fn call(&mut self, args: Args<'_>) -> Result<Bytes, Halt> {
         self.send(args).await?;
-        Ok(self.txn.replies().await?.pop().unwrap_or_default())
+        Ok(self.attempt.replies().await?.pop().unwrap_or_default())
     }
 
     /// Adds a write. Unless `events` is empty, they replace its own.
     pub(super) async fn write(&mut self, words: &[&[u8]], events: &str) -> Result<(), Halt> {
         let (request, mode) = (ArgsBuf::build(words), self.mode(events));
-        self.txn.send(request.args(), mode, When::AtCommit).await.map(drop)
+        self.attempt.send(request.args(), mode, When::AtCommit).await.map(drop)
     }
 
     /// Sets a key to a fetched value.
@@ -119,7 +120,7 @@ impl<'t> Nodes<'t> {
                 words.extend(name);
                 self.send(ArgsBuf::build(&words).args()).await?;
             }
-            for reply in self.txn.replies().await? {
+            for reply in self.attempt.replies().await? {
                 all.push(Fetched::parse(&reply)?);
             }
         }
@@ -142,7 +143,7 @@ impl<'t> Nodes<'t> {
         if self.gathered > bytes_max {
             return Err(too_large(bytes_max as usize));
         }
-        self.txn.note_fetched(self.gathered)
+        self.attempt.note_fetched(self.gathered)
     }
 
     /// Returns the contents of keys. So that the nodes never send much more than `gather-max`, each key gets an equal

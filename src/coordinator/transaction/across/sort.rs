@@ -4,7 +4,7 @@ use super::job::{self, texts};
 use super::nodes::{BATCH, Nodes};
 use crate::collections::Kind;
 use crate::command::{Found, sort_lookup};
-use crate::coordinator::transaction::txn::Halt;
+use crate::coordinator::transaction::attempt::Halt;
 use crate::resp::{Args, ArgsBuf};
 use crate::state::transactions::ledger::Slots;
 use bytes::Bytes;
@@ -57,11 +57,11 @@ pub(super) async fn sort(
     let stores = found.row.keys.positions(args).count() > 1;
     // The order of a set must not show in what is stored, or in a script.
     let needs_order = is_unsorted
-        && (stores || nodes.txn.in_script)
+        && (stores || nodes.in_script)
         && nodes.fetch_one((key, "TYPE", None), 0).await?.is_some_and(|key| key.is(Kind::Set));
     // Even on the same node, drafts are visible only to commands that name their keys.
     let has_patterns = by.iter().chain(&get).any(|pattern| pattern.contains(&b'*'));
-    if !has_patterns && !needs_order && nodes.txn.router.only_node(found, args)?.is_some() {
+    if !has_patterns && !needs_order && nodes.attempt.router.only_node(found, args)?.is_some() {
         return nodes.call(args).await;
     }
     let request = |name: &[u8], first: &[&[u8]], rest: &[&[u8]]| {
@@ -98,7 +98,7 @@ async fn values(
     let (elements, mut values) = (texts(elements).collect::<Vec<_>>(), Vec::new());
     if elements.len() > BATCH && patterns.iter().any(|pattern| pattern.contains(&b'*')) {
         // Otherwise each batch might end in a conflict.
-        nodes.txn.lock(Slots::All).await?;
+        nodes.attempt.lock(Slots::All).await?;
     }
     for batch in elements.chunks(BATCH) {
         values.push(ArgsBuf::build(&[&[&b"RPUSH"[..], key][..], batch].concat()));

@@ -4,7 +4,7 @@ use super::job::without_keys;
 use super::nodes::Nodes;
 use crate::command::{Found, Merge, flag, group_name};
 use crate::coordinator::plan::merge::{Join, merged};
-use crate::coordinator::transaction::txn::Halt;
+use crate::coordinator::transaction::attempt::Halt;
 use crate::resp::{Args, ArgsBuf};
 use crate::spec::Each;
 use bytes::Bytes;
@@ -25,7 +25,7 @@ pub(super) async fn read(
     for (_, request) in &requests {
         nodes.send(request.args()).await?;
     }
-    let replies: Vec<_> = nodes.txn.replies().await?.into_iter().map(Ok).collect();
+    let replies: Vec<_> = nodes.attempt.replies().await?.into_iter().map(Ok).collect();
     let join = Join::Merge { merge: Merge::Streams, keys: requests.len() };
     Ok(merged(&join, nodes.proto, &[], &replies))
 }
@@ -43,7 +43,7 @@ async fn first_failing(
             .send(ArgsBuf::build(&[b"XPENDING", args.at(at), group, b"-", b"+", b"1"]).args())
             .await?;
     }
-    let replies = nodes.txn.replies().await?;
+    let replies = nodes.attempt.replies().await?;
     Ok(keys.zip(&replies).find_map(|(at, reply)| {
         let (key, id) = (args.at(at), args.at(at + replies.len()));
         let request = ArgsBuf::build(&[b"XREADGROUP", b"GROUP", group, b"", b"STREAMS", key, id]);

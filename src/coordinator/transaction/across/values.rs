@@ -4,7 +4,7 @@ use super::job;
 use super::nodes::Nodes;
 use crate::command::{Across, Found, copy_options};
 use crate::config::Setting;
-use crate::coordinator::transaction::txn::Halt;
+use crate::coordinator::transaction::attempt::Halt;
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, ArgsBuf};
 use bytes::Bytes;

@@ -6,8 +6,8 @@ use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Planned;
 use crate::coordinator::plan::merge::merged;
 use crate::coordinator::plan::transaction::Origin;
+use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When};
 use crate::coordinator::transaction::command;
-use crate::coordinator::transaction::txn::{Halt, Mode, Txn, When};
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use crate::script::Flags;
@@ -40,24 +40,24 @@ pub(super) struct Calls<'a> {
 impl<'a> Calls<'a> {
     /// Fails if the command may not run a script with these flags now.
     pub(super) fn new(
-        txn: &Txn,
+        attempt: &Attempt,
         client: &Arc<Client>,
         (found, flags): (Found, Flags),
         mode: Mode<'a>,
     ) -> Result<Self, Error> {
         let (read_only, needs_room) =
             (rules::check_start(found.row, flags)?, rules::needs_room(flags));
-        if needs_room && txn.is_full {
+        if needs_room && attempt.is_full() {
             return Err(Error::OOM);
         }
-        let server = txn.router.server().clone();
+        let server = attempt.router.server().clone();
         let mut session = Session::new(client.clone(), &server);
         session.refresh_user(&server);
         (session.in_exec, session.in_script) = (true, true);
         Ok(Calls {
             server,
             session,
-            mode,
+            mode: Mode { in_script: true, ..mode },
             flags,
             read_only,
             has_written: false,
@@ -74,7 +74,7 @@ impl<'a> Calls<'a> {
     /// Returns the reply to a call, which may be an error. It may be empty if it is never needed.
     pub(super) async fn execute(
         &mut self,
-        txn: &mut Txn,
+        attempt: &mut Attempt,
         args: Args<'_>,
         (proto, when): (Proto, When),
     ) -> Result<Bytes, Halt> {
@@ -86,9 +86,9 @@ impl<'a> Calls<'a> {
         };
         // An abort undoes neither what runs here, nor an entry of ACL LOG.
         if !lookup(args).is_ok_and(stays_inside) {
-            txn.catch_up().await?;
+            attempt.catch_up().await?;
         }
-        let found = match self.admit(args, txn.is_full) {
+        let found = match self.admit(args, attempt.is_full()) {
             Ok(found) => found,
             Err(error) => return Ok(encode_error(&error)),
         };
@@ -97,8 +97,8 @@ impl<'a> Calls<'a> {
         let when = if found.row.is_reply_short(args) { when } else { When::Now };
         let start = Timestamp::now();
         let reply = match found.row.route {
-            Route::LocalAndNodes(_) => self.execute_everywhere(txn, found, args).await?,
-            _ => match command::submit(txn, (found, args), self.mode, when).await? {
+            Route::LocalAndNodes(_) => self.execute_everywhere(attempt, found, args).await?,
+            _ => match command::submit(attempt, (found, args), self.mode, when).await? {
                 Origin::Known(reply) => reply,
                 Origin::Nodes { .. } => Bytes::new(),
                 _ => self.execute_here(found, args),
@@ -106,7 +106,7 @@ impl<'a> Calls<'a> {
         };
         if self.server.process.is_server() {
             let (ns, failed) = (Timestamp::now().ns_since(start), reply.starts_with(b"-"));
-            self.server.stats.script_calls(txn.router.worker).executed(
+            self.server.stats.script_calls(attempt.router.worker).executed(
                 found.id,
                 1,
                 ns,
@@ -118,7 +118,7 @@ impl<'a> Calls<'a> {
             self.unshown_bytes += call.memory();
             self.unshown.push((self.mode.db, found, call));
             if self.unshown_bytes > UNSHOWN_MAX {
-                txn.catch_up().await?;
+                attempt.catch_up().await?;
                 self.show();
             }
         }
@@ -160,21 +160,22 @@ impl<'a> Calls<'a> {
     /// Executes a command like INFO, to whose reply this server and the nodes contribute.
     async fn execute_everywhere(
         &mut self,
-        txn: &mut Txn,
+        attempt: &mut Attempt,
         found: Found,
         args: Args<'_>,
     ) -> Result<Bytes, Halt> {
         let own = self.execute_here(found, args);
-        let (parts, mut join) = match txn.router.plan(Class::Fast, found, self.mode.db, args)? {
+        let (parts, mut join) = match attempt.router.plan(Class::Fast, found, self.mode.db, args)? {
             Planned::Parts(parts, join) if !own.starts_with(b"-") => (parts, join),
             _ => return Ok(own),
         };
         join.set_own(own, None);
-        let parts: Vec<_> = parts.into_iter().map(|part| (txn.id_of(part.node), part)).collect();
+        let parts: Vec<_> =
+            parts.into_iter().map(|part| (attempt.id_of(part.node), part)).collect();
         for (node, mut part) in parts {
-            txn.send_part((node, found), part.request.as_bytes(), self.mode, When::Now).await?;
+            attempt.send_part((node, found), part.request.as_bytes(), self.mode, When::Now).await?;
         }
-        let replies: Vec<_> = txn.replies().await?.into_iter().map(Ok).collect();
+        let replies: Vec<_> = attempt.replies().await?.into_iter().map(Ok).collect();
         Ok(merged(&join, self.mode.proto, &[], &replies))
     }
 

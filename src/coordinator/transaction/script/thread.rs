@@ -4,7 +4,7 @@ use crate::command::lookup;
 use crate::command::scripting::program::Program;
 use crate::command::scripting::rules::KILLED;
 use crate::config::Setting;
-use crate::coordinator::transaction::txn::When;
+use crate::coordinator::transaction::attempt::When;
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use crate::script::{Host, Invocation, Running};
 use crate::server::{Server, sleep};

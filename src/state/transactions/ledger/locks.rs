@@ -17,6 +17,12 @@ pub(crate) enum Slots {
     These(BTreeSet<u16>),
 }
 
+impl Default for Slots {
+    fn default() -> Self {
+        Slots::NONE
+    }
+}
+
 impl Slots {
     pub(crate) const NONE: Slots = Slots::These(BTreeSet::new());
 

@@ -1,7 +1,7 @@
 //! Transactions of a client with CLIENT TRACKING. The nodes attribute its reads and writes to its own links, which get
 //! the invalidations. Those wait for the transaction's reply, as they do for any other.
 
-use super::{Halt, Txn};
+use super::{Attempt, Halt};
 use crate::cluster::{NodeId, slot_of};
 use crate::command::{Found, flag};
 use crate::coordinator::backend::dial::is_full;
@@ -9,7 +9,7 @@ use crate::coordinator::link::Link;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Part;
 use crate::coordinator::plan::gather::Sink;
-use crate::coordinator::router::LinkChoice;
+use crate::coordinator::router::{LinkChoice, Router};
 use crate::resp::raw::int;
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::failure::Failure;
@@ -18,21 +18,19 @@ use crate::stats::Timestamp;
 use std::rc::Rc;
 use tokio::sync::oneshot;
 
-impl Txn {
-    /// Returns the index of a node, and the client's own link to it.
-    fn own_link(&self, id: NodeId) -> Option<(usize, Rc<Link>)> {
-        let own = self.own.as_ref()?;
-        let (routes, proto) = (own.routes(), own.tracker()?.proto);
-        let node =
-            (0..routes.table().nodes().len()).find(|&at| routes.table().node(at).id == Some(id))?;
-        Some((node, routes.link(node, proto, Class::Fast).clone()))
-    }
+/// Returns the index of a node, and the own link to it of the client that has this router.
+fn own_link(own: &Router, id: NodeId) -> Option<(usize, Rc<Link>)> {
+    let (routes, proto) = (own.routes(), own.tracker()?.proto);
+    let node =
+        (0..routes.table().nodes().len()).find(|&at| routes.table().node(at).id == Some(id))?;
+    Some((node, routes.link(node, proto, Class::Fast).clone()))
+}
 
+impl Attempt {
     /// Tells a participant the client's own link, for NOLOOP or as the reader of a key.
     pub(super) fn track(&self, node: NodeId, key: Option<&[u8]>) -> Result<(), Halt> {
-        let Some((own, (index, link))) = self.own.as_ref().zip(self.own_link(node)) else {
-            return Ok(());
-        };
+        let Some(own) = &self.own else { return Ok(()) };
+        let Some((index, link)) = own_link(own, node) else { return Ok(()) };
         let client = match own.routes().local(index).and(own.tracker()) {
             Some(tracker) => tracker.client(),
             None => link.client_id.get().ok_or(Halt::Unlinked(node))?.unsigned_abs(),
@@ -53,26 +51,26 @@ impl Txn {
         }
         Ok(())
     }
+}
 
-    /// Learns by which id a node knows the client's own link. No locks may be held.
-    pub(super) async fn identify_link(&self, id: NodeId) -> Result<(), Error> {
-        let Some((own, (node, link))) = self.own.as_ref().zip(self.own_link(id)) else {
-            return Ok(());
-        };
-        let (proto, started) = (link.proto, Timestamp::now());
-        let choice = LinkChoice::internal(proto, started);
-        let (sender, receiver) = oneshot::channel();
-        let part = Part::whole(node, 0, ArgsBuf::build(&[b"CLIENT", b"ID"]).args());
-        own.scatter(Sink::Task(Some(sender)), choice, vec![part]);
-        let reply = match receiver.await {
-            Ok(Ok(reply)) if link.is_connected() => reply,
-            Ok(Err(Failure::NotRun(error))) if is_full(&error.text()) => return Err(error),
-            _ => return Err(Error::CLUSTER_DOWN),
-        };
-        if let Some(refusal) = reply.strip_prefix(b"-") {
-            return Err(Error::from_parts(&[refusal.trim_ascii_end()]));
-        }
-        link.client_id.set(Some(int(&reply).ok_or(Error::CLUSTER_DOWN)?));
-        Ok(())
+/// Learns by which id a node knows the client's own link. No locks may be held.
+pub(crate) async fn identify_link(own: &Rc<Router>, id: NodeId) -> Result<(), Error> {
+    let Some((node, link)) = own_link(own, id) else {
+        return Ok(());
+    };
+    let (proto, started) = (link.proto, Timestamp::now());
+    let choice = LinkChoice::internal(proto, started);
+    let (sender, receiver) = oneshot::channel();
+    let part = Part::whole(node, 0, ArgsBuf::build(&[b"CLIENT", b"ID"]).args());
+    own.scatter(Sink::Task(Some(sender)), choice, vec![part]);
+    let reply = match receiver.await {
+        Ok(Ok(reply)) if link.is_connected() => reply,
+        Ok(Err(Failure::NotRun(error))) if is_full(&error.text()) => return Err(error),
+        _ => return Err(Error::CLUSTER_DOWN),
+    };
+    if let Some(refusal) = reply.strip_prefix(b"-") {
+        return Err(Error::from_parts(&[refusal.trim_ascii_end()]));
     }
+    link.client_id.set(Some(int(&reply).ok_or(Error::CLUSTER_DOWN)?));
+    Ok(())
 }

@@ -1,0 +1,543 @@
+//! One attempt of a transaction across nodes: locks on slots, and two-phase commit. `txn.rs` has the order of its calls.
+//!
+//! While an attempt holds locks, it must not wait for anything on the shared links: a request that waits for one of
+//! these locks may be ahead of it there.
+
+mod tracking;
+
+pub(super) use tracking::identify_link;
+
+use crate::cluster::{NodeId, now_ms, slot_of};
+use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
+use crate::config::Setting;
+use crate::coordinator::link::participants::{Inbox, Line};
+use crate::coordinator::plan::{Part, Stop};
+use crate::coordinator::router::Router;
+use crate::coordinator::router::scope::concerns_all;
+use crate::resp::{Args, Error, Proto};
+use crate::server::Client;
+use crate::slot::Rules;
+use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb};
+use crate::state::transactions::ledger::{ABORTED, CONFLICT, Slots};
+use crate::state::{Allowance, colocation};
+use crate::stats::{CommonPrefix, Timestamp};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Instant;
+
+/// After this many conflicts, a transaction locks whole nodes.
+const CONFLICTS_MAX: u32 = 8;
+/// Replies up to this size, in bytes, are accepted whatever `maxmemory-clients` is.
+const REPLY_MAX_MIN: u64 = 1 << 20;
+
+/// Why an attempt ends.
+#[derive(Debug)]
+pub(crate) enum Halt {
+    /// Another transaction has a slot.
+    Conflict,
+    /// A slot is moving, or a node has given the attempt up.
+    Again,
+    /// A script has run ahead of a call that has failed.
+    Overrun,
+    /// The client's own link to this node must be identified first.
+    Unlinked(NodeId),
+    /// The client gets this error.
+    Fail(Error),
+    /// A node has not confirmed the commit.
+    InDoubt,
+}
+
+impl From<Error> for Halt {
+    fn from(error: Error) -> Self {
+        match error {
+            _ if error == CONFLICT => Halt::Conflict,
+            _ if error == ABORTED => Halt::Again,
+            _ => Halt::Fail(error),
+        }
+    }
+}
+
+impl From<Stop> for Halt {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Wait => Halt::Again,
+            Stop::Fail(error) => Halt::Fail(error),
+        }
+    }
+}
+
+/// How a node executes a command.
+#[derive(Clone, Copy)]
+pub(crate) struct Mode<'a> {
+    pub(crate) db: u8,
+    pub(crate) proto: Proto,
+    /// See [`Step::events`](crate::state::transactions::ledger::Step::events).
+    pub(crate) events: &'a str,
+    /// The command comes from a script.
+    pub(crate) in_script: bool,
+}
+
+impl Mode<'_> {
+    /// Returns the mode of a command that a client has sent.
+    pub(crate) fn new(db: u8, proto: Proto) -> Self {
+        Mode { db, proto, events: "", in_script: false }
+    }
+}
+
+/// When the reply to a command is needed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum When {
+    /// From [`Attempt::replies`]. The node has to draft it.
+    Now,
+    /// Never, but the node drafts it. If it `raises`, an error ends the attempt with [`Halt::Overrun`].
+    Never { raises: bool },
+    /// From [`Attempt::commit`], if at all.
+    AtCommit,
+}
+
+/// A node of an attempt.
+struct Participant {
+    line: Rc<Line>,
+    /// Its number in the table, which its standby gets in a takeover.
+    member: u16,
+    slots: Slots,
+    /// The number of replies that its commit will have.
+    queued: usize,
+}
+
+/// Whether a node whose memory is full refuses a transaction that may need more memory there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Room {
+    Unneeded,
+    Needed,
+    /// After a refusal, the transaction is repeated, so that a script gets the error and can handle it.
+    ForScript,
+}
+
+/// What an attempt takes over from the earlier ones.
+#[derive(Default)]
+pub(super) struct Findings {
+    /// The slots that they have needed.
+    slots: Slots,
+    prefix: CommonPrefix,
+    pub(super) conflicts: u32,
+    /// A node has refused a script for lack of memory.
+    pub(super) is_full: bool,
+    /// A script has run ahead of a call that has failed.
+    pub(super) has_overrun: bool,
+}
+
+/// What the nodes have been told.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// They may give the attempt up. One that only reads goes from here to its commit.
+    Open,
+    /// They have been asked for their promise to commit.
+    Prepared,
+    /// They have been told to commit, so the coordinator may not abort any more.
+    Committing,
+}
+
+/// An attempt. Dropping it aborts it, unless it is committing: the nodes then decide among themselves.
+pub(crate) struct Attempt {
+    pub(crate) router: Rc<Router>,
+    /// The client's own links, if it is tracked.
+    own: Option<Rc<Router>>,
+    is_quiet: bool,
+    room: Room,
+    findings: Findings,
+    phase: Phase,
+    /// For each reply to come that nobody reads, whether it raises.
+    unread: Vec<bool>,
+    inbox: Rc<Inbox>,
+    participants: Vec<Participant>,
+    writes: bool,
+    /// The time of its commands, once one is executed, and how many participants know it.
+    time: Option<(u64, Instant)>,
+    timed: usize,
+    /// The generation of the rules by which it computes slots.
+    rules: u64,
+    /// The bytes of the replies that it has computed, and keeps until its commit.
+    kept: usize,
+    allowance: Allowance,
+}
+
+impl Attempt {
+    pub(super) fn new(
+        router: Rc<Router>,
+        own: Option<Rc<Router>>,
+        is_quiet: bool,
+        room: Room,
+        findings: Findings,
+    ) -> Self {
+        Attempt {
+            router,
+            own,
+            is_quiet,
+            room,
+            findings,
+            phase: Phase::Open,
+            unread: Vec::new(),
+            inbox: Inbox::new(),
+            participants: Vec::new(),
+            writes: false,
+            time: None,
+            timed: 0,
+            rules: Rules::generation(),
+            kept: 0,
+            allowance: Allowance::default(),
+        }
+    }
+
+    /// After a conflict, waits for the locks that the earlier attempts have needed.
+    pub(super) async fn begin(&mut self) -> Result<(), Halt> {
+        if colocation::hold().is_some() {
+            return Err(Halt::Again);
+        }
+        if self.findings.conflicts == 0 {
+            return Ok(());
+        }
+        let (mut nodes, epoch) = self.by_node(&self.findings.slots)?;
+        if self.findings.conflicts >= CONFLICTS_MAX {
+            nodes.values_mut().for_each(|slots| *slots = Slots::All);
+        }
+        for (node, slots) in nodes {
+            self.join((node, epoch), slots, Locking::Await).await?;
+            self.inbox.replies().await?;
+        }
+        Ok(())
+    }
+
+    /// Gives up its locks and writes, and returns what the next attempt has to know.
+    pub(super) fn abort(mut self) -> Findings {
+        std::mem::take(&mut self.findings)
+    }
+
+    pub(super) fn room(&self) -> Room {
+        self.room
+    }
+
+    /// Notes that full memory would have stopped a script at a node.
+    pub(super) fn need_room_for_script(&mut self) {
+        self.room = Room::ForScript;
+    }
+
+    /// Returns whether scripts have to behave as if memory were full.
+    pub(super) fn is_full(&self) -> bool {
+        self.findings.is_full
+    }
+
+    /// Returns whether scripts may go on without the replies that they discard.
+    pub(super) fn may_run_ahead(&self) -> bool {
+        !self.findings.has_overrun
+    }
+
+    /// Notes the keys of a command for the statistics.
+    pub(crate) fn note_keys(&mut self, found: Found, args: Args<'_>) {
+        found.row.keys.positions(args).for_each(|at| self.findings.prefix.add(args.at(at)));
+    }
+
+    /// Ends the attempt at its nodes.
+    fn end(&mut self, verb: Verb<'_>) {
+        self.tell_all(verb, false);
+        self.participants.clear();
+    }
+
+    /// Counts a reply that is kept until the commit.
+    pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), Error> {
+        self.kept += bytes;
+        self.note_fetched(0)
+    }
+
+    /// Sets how many bytes the current command has fetched.
+    pub(crate) fn note_fetched(&mut self, bytes: u64) -> Result<(), Error> {
+        let server = self.router.server();
+        self.allowance.set((&server.clients.in_transactions, &server.config), self.kept, bytes)
+    }
+
+    fn tell_all(&self, verb: Verb<'_>, keeps: bool) {
+        self.participants.iter().for_each(|one| one.line.send(&self.inbox, verb, b"", keeps));
+    }
+
+    /// Tells new participants the time of its commands. That is chosen when it has its first locks, since keys may expire
+    /// until then.
+    async fn share_time(&mut self) -> Result<(), Halt> {
+        if self.time.is_none() {
+            self.inbox.answered().await?;
+        }
+        let now = || (self.router.server().now_us() / 1000, Instant::now());
+        let (time, since) = *self.time.get_or_insert_with(now);
+        for one in &self.participants[self.timed..] {
+            let verb = Verb::Time { unix_ms: time, elapsed_ms: since.elapsed().as_millis() as u64 };
+            one.line.send(&self.inbox, verb, b"", false);
+        }
+        self.timed = self.participants.len();
+        Ok(())
+    }
+
+    /// Returns the id of a node of the current table.
+    pub(crate) fn id_of(&self, node: usize) -> NodeId {
+        self.router.routes().table().node(node).id.unwrap_or_default()
+    }
+
+    /// Returns the node of a slot.
+    pub(crate) fn owner(&self, slot: u16) -> Result<NodeId, Halt> {
+        let node = self.router.node_of(&self.router.routes(), slot)?;
+        Ok(self.id_of(node))
+    }
+
+    /// Groups slots by their nodes. Also returns the epoch of the table.
+    fn by_node(&self, slots: &Slots) -> Result<(BTreeMap<NodeId, Slots>, u64), Halt> {
+        let (mut nodes, table) = (BTreeMap::new(), self.router.routes().shared_table());
+        match slots {
+            Slots::All => {
+                nodes.extend((0..table.nodes().len()).map(|at| (self.id_of(at), Slots::All)))
+            }
+            Slots::These(slots) => {
+                for &slot in slots {
+                    if let Slots::These(own) = nodes.entry(self.owner(slot)?).or_insert(Slots::NONE)
+                    {
+                        own.insert(slot);
+                    }
+                }
+            }
+        }
+        Ok((nodes, table.epoch()))
+    }
+
+    /// Asks for locks. A conflict shows when replies are awaited.
+    pub(crate) async fn lock(&mut self, slots: Slots) -> Result<(), Halt> {
+        self.findings.slots.add(&slots);
+        let (nodes, epoch) = self.by_node(&slots)?;
+        for (node, slots) in nodes {
+            self.join((node, epoch), slots, Locking::Begin).await?;
+        }
+        Ok(())
+    }
+
+    /// Asks for locks at a node, as `first` says if they are the first there. Returns the index of the participant.
+    async fn join(
+        &mut self,
+        (node, epoch): (NodeId, u64),
+        slots: Slots,
+        first: Locking,
+    ) -> Result<usize, Halt> {
+        let known = self.participants.iter().position(|one| one.line.party.node == node);
+        if known.is_none() {
+            let link = self.router.routes().participant_link(node)?;
+            let table = self.router.routes().shared_table();
+            let mut nodes = (0..table.nodes().len()).map(|at| table.node(at));
+            let member = nodes.find(|it| it.id == Some(node)).ok_or(Halt::Again)?.number;
+            let line = link.line(epoch).await?;
+            if line.party.node != node {
+                return Err(Halt::Again);
+            }
+            self.participants.push(Participant { line, member, slots: Slots::NONE, queued: 0 });
+        }
+        let index = known.unwrap_or(self.participants.len() - 1);
+        let one = &mut self.participants[index];
+        let more = slots.without(&one.slots);
+        if known.is_none() || more != Slots::NONE {
+            let how = if known.is_some() { Locking::More } else { first };
+            one.line.send(
+                &self.inbox,
+                Verb::Lock { how, epoch, slots: &more.encode() },
+                b"",
+                false,
+            );
+            one.slots.add(&more);
+        }
+        Ok(index)
+    }
+
+    /// Sends a node its encoded share of a command, whose slots must have been locked. Returns the index of the
+    /// participant, and that of the reply within its reply to the commit.
+    pub(crate) async fn send_part(
+        &mut self,
+        (node, found): (NodeId, Found),
+        request: &[u8],
+        mode: Mode<'_>,
+        when: When,
+    ) -> Result<(usize, usize), Halt> {
+        let epoch = self.router.routes().table().epoch();
+        let index = self.join((node, epoch), Slots::NONE, Locking::Begin).await?;
+        self.writes |= !found.row.has(flag::READONLY);
+        if found.row.has(flag::WRITE) {
+            self.track(node, None)?;
+        }
+        if when != When::AtCommit {
+            self.share_time().await?;
+        }
+        if let When::Never { raises } = when {
+            self.unread.push(raises);
+        }
+        let (is_queued, events) = (when == When::AtCommit, mode.events.as_bytes());
+        let mode = ClientMode { db: mode.db, proto: mode.proto, is_quiet: self.is_quiet };
+        let one = &mut self.participants[index];
+        one.line.send(&self.inbox, Verb::Add { is_queued, mode, events }, request, !is_queued);
+        let element = one.queued;
+        one.queued += usize::from(is_queued);
+        Ok((index, element))
+    }
+
+    /// Locks the keys of a command, which must be on one node, and sends it there. Returns as [`Attempt::send_part`].
+    pub(crate) async fn send(
+        &mut self,
+        args: Args<'_>,
+        mode: Mode<'_>,
+        when: When,
+    ) -> Result<(usize, usize), Halt> {
+        let found = lookup(args)?;
+        self.note_keys(found, args);
+        let node = self.owner(found.row.keys.first(args).map_or(0, slot_of))?;
+        self.lock(slots_of(found, args)).await?;
+        let mut part = Part::whole(0, mode.db, args);
+        self.send_part((node, found), part.request.as_bytes(), mode, when).await
+    }
+
+    /// Sends a verb to the node of a locked slot. Its reply comes from [`Attempt::replies`].
+    pub(crate) fn ask(&self, slot: u16, verb: Verb<'_>) -> Result<(), Halt> {
+        let node = self.owner(slot)?;
+        let one = self.participants.iter().find(|one| one.line.party.node == node);
+        one.ok_or(Halt::Again)?.line.send(&self.inbox, verb, b"", true);
+        Ok(())
+    }
+
+    /// Waits for the nodes. Returns the replies to the commands that were sent with [`When::Now`] since the last call.
+    pub(crate) async fn replies(&mut self) -> Result<Vec<Bytes>, Halt> {
+        let unwrap = |reply: Bytes| reply.slice(reply.len().min(b"*1\r\n".len())..);
+        let mut replies = self.inbox.replies().await?.into_iter().map(unwrap);
+        // These come first, since others are awaited before the script goes on.
+        if self
+            .unread
+            .drain(..)
+            .zip(&mut replies)
+            .any(|(raises, reply)| raises && reply.starts_with(b"-"))
+        {
+            return Err(Halt::Overrun);
+        }
+        Ok(replies.collect())
+    }
+
+    /// Returns why an attempt ends that has met an obstacle. A script may have met it only because it has run ahead.
+    pub(crate) fn blame(&self, halt: Halt) -> Halt {
+        if matches!(halt, Halt::Fail(_)) && self.unread.contains(&true) {
+            Halt::Overrun
+        } else {
+            halt
+        }
+    }
+
+    /// Waits for the replies that nobody reads.
+    pub(crate) async fn catch_up(&mut self) -> Result<(), Halt> {
+        if !self.unread.is_empty() {
+            let others = self.replies().await?;
+            debug_assert!(others.is_empty(), "a reply that somebody waits for is dropped");
+        }
+        Ok(())
+    }
+
+    /// Waits until it holds all its locks, and the nodes have promised to commit its writes.
+    pub(crate) async fn prepare(&mut self) -> Result<(), Halt> {
+        let has_other_rules = colocation::hold().is_some() || self.rules != Rules::generation();
+        if has_other_rules && self.phase == Phase::Open {
+            return Err(Halt::Again);
+        }
+        if self.writes && self.phase == Phase::Open {
+            self.phase = Phase::Prepared;
+            let parties = self.participants.iter().flat_map(|one| one.line.party.encode());
+            let parties: Vec<u8> = parties.collect();
+            let (epoch, needs_room) =
+                (self.router.routes().table().epoch(), self.room != Room::Unneeded);
+            self.tell_all(Verb::Prepare { epoch, parties: &parties, needs_room }, false);
+        }
+        self.replies().await.map(drop)
+    }
+
+    /// Commits unless the server has closed the client's connection. The client may have gone on with a new connection
+    /// while this transaction waited, and would find its older write applied after its newer ones.
+    pub(crate) async fn commit_for(&mut self, client: &Client) -> Result<Vec<Bytes>, Halt> {
+        self.prepare().await?;
+        if client.is_killed() {
+            return Err(Halt::Fail(Error::new("ERR the connection was closed")));
+        }
+        self.commit().await
+    }
+
+    /// Commits. Returns, for each participant, the array of the replies that were left for now. What the transaction has
+    /// read counts only if this succeeds.
+    pub(crate) async fn commit(&mut self) -> Result<Vec<Bytes>, Halt> {
+        self.prepare().await?;
+        self.share_time().await?;
+        let bytes_max = match self.router.server().config.clients_limit() {
+            0 => REPEATED_BYTES_MAX as u64,
+            limit => limit.clamp(REPLY_MAX_MIN, REPEATED_BYTES_MAX as u64),
+        };
+        debug_assert!(self.phase != Phase::Committing, "an attempt is committed twice");
+        debug_assert!(
+            self.time.is_none() || self.timed == self.participants.len(),
+            "a participant lacks the time"
+        );
+        self.tell_all(Verb::Commit { bytes_max }, true);
+        self.phase = Phase::Committing;
+        let replies = self.inbox.replies().await;
+        if replies.is_ok() {
+            let server = self.router.server();
+            let (nodes, separator) =
+                (self.participants.len(), server.config.text_of(Setting::StatsSeparator));
+            server.transactions.note_commit(&self.findings.prefix, nodes, &separator, now_ms());
+        }
+        if replies.is_err() && self.writes {
+            self.tell_all(Verb::Seal, false);
+            let outcome = Box::pin(self.learn_outcome()).await;
+            self.end(Verb::Forget);
+            return outcome;
+        }
+        self.end(Verb::End);
+        Ok(replies?)
+    }
+
+    /// Waits until the parties, or their standbys, have decided a commit that not all have confirmed.
+    async fn learn_outcome(&self) -> Result<Vec<Bytes>, Halt> {
+        if !self.router.server().hides_failovers() {
+            return Err(Halt::InDoubt);
+        }
+        let (since, mut replies) = (Timestamp::now(), Vec::new());
+        for (place, one) in self.participants.iter().enumerate() {
+            let reply = match self.inbox.arrived(place) {
+                None => self.router.inquire(one.member, self.inbox.id, Verb::Outcome, since).await,
+                arrived => arrived,
+            };
+            replies.push(reply.or_else(|| self.inbox.arrived(place)).ok_or(Halt::InDoubt)?);
+        }
+        // A standby has not tracked the reads.
+        self.own.iter().for_each(|own| own.forget_all());
+        match replies.iter().filter(|reply| reply.is_empty()).count() {
+            0 => Ok(replies),
+            aborted if aborted == replies.len() => Err(Halt::Again),
+            _ => Err(Halt::InDoubt),
+        }
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if self.phase == Phase::Committing {
+            self.tell_all(Verb::Seal, false);
+            self.end(Verb::Forget);
+        } else {
+            self.end(Verb::End);
+        }
+    }
+}
+
+/// Returns the slots that a transaction locks for a command.
+pub(crate) fn slots_of(found: Found, args: Args<'_>) -> Slots {
+    let row = found.row;
+    match row.route {
+        Route::Channel => Slots::from_iter([slot_of(args.at(1))]),
+        _ if concerns_all(found) => Slots::All,
+        _ => row.keys.positions(args).map(|at| slot_of(args.at(at))).collect(),
+    }
+}
