@@ -139,7 +139,7 @@
 //! - `extensions`: JSON documents and Bloom filters as data structures, and the registry of such types.
 //! - [`collections`]: lists, sets, hashes, sorted sets and streams as data structures.
 //! - `net`: the byte streams below all connections.
-//! - `durable`: changes of files and directories that survive a power cut.
+//! - `filesystem`: changes of files and directories that survive a power cut.
 //! - `feature`: the feature level from which a cluster has each feature.
 //! - [`slot`]: the hash slots of keys.
 //! - `glob`: the patterns of keys and channels.
@@ -165,7 +165,7 @@
 //!
 //! [`command`] and `command/table.rs`, [`server`] with `server/connection.rs` and `server/dispatch.rs`, [`node`], then
 //! `coordinator/plan.rs` and `coordinator/link.rs`. The [`store`] on its own: `store/entry.rs`, then `shard.rs` with
-//! its parts (`index.rs`, `arena.rs`, `order.rs`, `evict.rs`, `wheel.rs`), then `keyspace.rs`. [`stats`] with
+//! its parts (`index.rs`, `arena.rs`, `eviction.rs`, `wheel.rs`), then `keyspace.rs`. [`stats`] with
 //! [`report`], then [`metrics`].
 
 #[cfg(not(target_os = "linux"))]
@@ -181,9 +181,9 @@ pub mod config;
 pub mod coordinator;
 mod deprecated;
 pub mod dump;
-mod durable;
 mod extensions;
 mod feature;
+mod filesystem;
 mod glob;
 pub mod inspect;
 mod journal;

@@ -139,7 +139,7 @@ pub(crate) fn save_final(server: &Server, slots: SlotSet, note: &[u8]) -> Result
 }
 
 fn write_final(server: &Server, content: Content<'_>) -> Result<Summary> {
-    if let Some(why) = crate::durable::deferred::reason() {
+    if let Some(why) = crate::filesystem::deferred::reason() {
         anyhow::bail!(why);
     }
     server.saves.is_suspended.store(true, Relaxed);

@@ -5,7 +5,7 @@ use super::options::int;
 use super::row::Context;
 use crate::acl::{self, Change, DEFAULT, Selector, all_categories, hex};
 use crate::config::{NewChannels, Setting, read_text};
-use crate::durable::Draft;
+use crate::filesystem::Draft;
 use crate::resp::renames::{Name, RENAMES};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;

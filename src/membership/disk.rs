@@ -4,13 +4,13 @@
 pub(super) mod format;
 mod repair;
 
-pub(super) use crate::durable::deferred::replace;
+pub(super) use crate::filesystem::deferred::replace;
 
 use super::tasks::spawn_blocking;
 use super::wire::node_id;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, ClusterTable, NodeId};
-use crate::durable::{Draft, create_directory, open_lock, sync_directory};
+use crate::filesystem::{Draft, create_directory, open_lock, sync_directory};
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;

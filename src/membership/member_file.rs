@@ -4,7 +4,7 @@
 use crate::cluster::failover::tenures::{Provenance, SERVED, Source};
 use crate::cluster::{NodeId, SlotSet};
 use crate::config::Setting;
-use crate::durable::deferred;
+use crate::filesystem::deferred;
 use crate::journal::{Damaged, frame};
 use crate::persistence::{self, Found};
 use crate::server::Server;

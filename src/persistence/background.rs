@@ -5,7 +5,7 @@ use super::kept::{self, Known};
 use super::manual;
 use super::save::{Content, NO_KEYS, save};
 use crate::config::file::{FILE, manual_snapshot};
-use crate::durable::{deferred, reserve};
+use crate::filesystem::{deferred, reserve};
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
 use anyhow::{Context, Result, ensure};

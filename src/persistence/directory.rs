@@ -1,7 +1,7 @@
 //! The files in a node's `--snapshot-dir`, and its lock.
 
 use super::watermark;
-use crate::durable::{Draft, create_directory, deferred, open_lock, sync_directory};
+use crate::filesystem::{Draft, create_directory, deferred, open_lock, sync_directory};
 use crate::state::Server;
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File, TryLockError};

@@ -11,7 +11,7 @@ use super::directory::{self, LATEST, LOG};
 use super::format::Rounds;
 use super::{kept, watermark};
 use crate::config::Setting;
-use crate::durable::{Draft, deferred};
+use crate::filesystem::{Draft, deferred};
 use crate::state::durability::replication::Outflow;
 use crate::state::{LogFailure, Server, SyncPolicy};
 use anyhow::{Context, Result, anyhow, ensure};

@@ -5,7 +5,7 @@
 use super::inspect::inspect;
 use super::load::logged;
 use super::save::{Content, write_file};
-use crate::durable::Draft;
+use crate::filesystem::Draft;
 use crate::slot::SlotSet;
 use crate::state::{Saved, Server};
 use anyhow::{Context, Result, anyhow};

@@ -7,7 +7,7 @@ use super::inspect::inspect;
 use super::note::Note;
 use super::{directory, watermark};
 use crate::config::file::named_snapshot;
-use crate::durable::copy;
+use crate::filesystem::copy;
 use crate::slot::SlotSet;
 use std::path::{Path, PathBuf};
 

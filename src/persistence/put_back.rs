@@ -7,7 +7,7 @@
 use super::directory::{self, FINAL, LATEST, LOG, is_log};
 use super::save::{Content, save};
 use super::{kept, manual, rdb};
-use crate::durable::link_or_copy;
+use crate::filesystem::link_or_copy;
 use crate::state::Server;
 use crate::store::Policy;
 use anyhow::{Context, Result, ensure};

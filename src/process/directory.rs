@@ -10,7 +10,7 @@ use super::plan::{NODE_DIR, Plan, STANDBY_DIR};
 use crate::cluster::metadata::Metadata;
 use crate::config::file::{FILE, Logins};
 use crate::config::{Misuse, find, format_size};
-use crate::durable::{Draft, create_directory, deferred, reserve};
+use crate::filesystem::{Draft, create_directory, deferred, reserve};
 use crate::membership::{ClusterKey, DataDir};
 use crate::persistence::{self, Lone};
 use anyhow::{Context, Result, bail};

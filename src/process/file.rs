@@ -4,7 +4,7 @@ use super::options::{Options, Preset};
 use crate::config::file::{Content, FILE, File, Location, Saved, Values, has_open_default};
 use crate::config::{Config, PARAMS, Param, SavedPassword, Setting, find, read_text};
 use crate::dump::aof::RedisFiles;
-use crate::durable::create_directory;
+use crate::filesystem::create_directory;
 use crate::logging::{self, LEVELS};
 use crate::membership::ClusterKey;
 use crate::server::Server;

@@ -1,6 +1,6 @@
 //! How commands access keys, and what they see of them.
 
-use super::codec::CompressedRef;
+use super::compression::codec::CompressedRef;
 use super::error::Error;
 use super::value::{Form, Str, Value, ValueRef, ValueType};
 use crate::collections::Kind;

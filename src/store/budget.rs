@@ -1,8 +1,8 @@
 //! The memory limit that all shards of a store share.
 
-use super::horizon::Horizon;
-use super::policy::Policy;
-use super::stamp::Decay;
+use super::eviction::policy::Policy;
+use super::eviction::stamp::Decay;
+use super::journal::horizon::Horizon;
 use std::sync::atomic::{
     AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed,
 };

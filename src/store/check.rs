@@ -2,7 +2,7 @@
 
 use super::ValueRef;
 use super::arena::NONE;
-use super::order::list;
+use super::eviction::order::list;
 use super::shard::{DbStats, Shard};
 use super::tags::TAGS;
 use crate::collections::{Collection, ListRef, pack};

@@ -1,7 +1,7 @@
 //! Compresses cold values when memory runs short, before anything is evicted or refused.
 //!
 //! A survey (`keyspace/survey.rs`) sorts values into **families** by the prefix of their keys, and gives each a
-//! dictionary at once. A thread trains better ones (`compressor.rs`), and works ahead of the writes. A write
+//! dictionary at once. A thread trains better ones (`compression/compressor.rs`), and works ahead of the writes. A write
 //! that needs room all the same compresses a few values itself (`keyspace/compress.rs`). Both take them from the passes of
 //! the shards (`shard/compress.rs`).
 //!
@@ -9,9 +9,12 @@
 //! shards, but surveys, training and the thread also refer to dictionaries while they hold no shard. They do so only
 //! under [`Compression::pin`], for a few milliseconds at a time, and the flush waits for them.
 
+pub(super) mod codec;
+pub(super) mod compressor;
+
 use super::budget::Budget;
-use super::codec::{Encoder, Footprint};
 use super::partition::ALL;
+use codec::{Encoder, Footprint};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;

@@ -14,7 +14,7 @@ mod compressed;
 
 use super::arena::{Arena, NONE};
 use super::classes::{CELL_BYTES_MAX, cell_size};
-use super::codec::Compressed;
+use super::compression::codec::Compressed;
 use super::content::{Content, Input, TypeByte};
 use super::error::Error;
 use super::hash::KeyHasher;
@@ -108,7 +108,7 @@ impl Entries {
         self.arena.set_word(handle, OLDER, older);
     }
 
-    /// Returns the access history of an entry: see [`super::stamp`].
+    /// Returns the access history of an entry: see [`super::eviction::stamp`].
     pub(super) fn stamp(&self, handle: u32) -> u32 {
         self.arena.word(handle, STAMP)
     }
@@ -119,11 +119,11 @@ impl Entries {
 
     /// Returns how often an entry was used since it was last considered for eviction, up to 3.
     pub(super) fn uses(&self, handle: u32) -> u8 {
-        super::stamp::uses(self.stamp(handle))
+        super::eviction::stamp::uses(self.stamp(handle))
     }
 
     pub(super) fn set_uses(&mut self, handle: u32, uses: u8) {
-        self.set_stamp(handle, super::stamp::with_uses(self.stamp(handle), uses));
+        self.set_stamp(handle, super::eviction::stamp::with_uses(self.stamp(handle), uses));
     }
 
     /// Returns when an entry expires, in milliseconds since 1970; 0 means never.

@@ -3,6 +3,9 @@
 //! A removal is reported at once. Any other change stays open until the command has ended or explained it. If a value
 //! was changed in place, the explanation is reported; otherwise, and if there is none, the value.
 
+pub(super) mod feed;
+pub(super) mod horizon;
+
 use super::DbSet;
 use super::access::Outline;
 use super::hash::{KeyHasher, slot_in};

@@ -31,7 +31,7 @@ use super::content::{Content, Input};
 use super::effect::Effect;
 use super::error::Error;
 use super::events::Classes;
-use super::evict::Touch;
+use super::eviction::Touch;
 use super::hash::KnownKey;
 use super::reaper::Garbage;
 use super::shard::changed;

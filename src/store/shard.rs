@@ -15,12 +15,12 @@ pub(super) use change::changed;
 pub(super) use compress::{Effort, Job};
 
 use super::access::{KeyView, LazyValue, Outline};
-use super::ages::Ages;
 use super::compression::Compression;
 use super::content::Content;
 use super::entry::Entries;
 use super::events::{Classes, Events};
-use super::evict::{Eviction, Touch};
+use super::eviction::ages::Ages;
+use super::eviction::{Eviction, Touch};
 use super::hash::KeyHasher;
 use super::index::{Hashes, Index};
 use super::journal::Extent;
@@ -214,10 +214,12 @@ impl Shard {
         Outline {
             value: self.entries.lazy(handle),
             expires_at: (expires_at != 0).then_some(expires_at),
-            idle_s: super::stamp::idle_s(stamp, now),
+            idle_s: super::eviction::stamp::idle_s(stamp, now),
             frequency: match budget.policy() {
                 Policy::AllkeysS3fifo => Some(self.entries.uses(handle)),
-                policy if policy.is_lfu() => Some(super::stamp::count(stamp, now, budget.decay())),
+                policy if policy.is_lfu() => {
+                    Some(super::eviction::stamp::count(stamp, now, budget.decay()))
+                }
                 _ => None,
             },
             charged: self.entries.reported_charge(handle),
@@ -298,7 +300,7 @@ impl Shard {
     /// Adds a key that does not exist yet. Other entries may move, which invalidates handles.
     pub(super) fn insert(&mut self, hash: u64, content: Content<'_>, now: u64, budget: &Budget) {
         self.touched(hash, content.tag, content.key);
-        let handle = self.entries.create(content, super::stamp::new(now));
+        let handle = self.entries.create(content, super::eviction::stamp::new(now));
         self.index.insert(hash, handle, &self.entries);
         self.eviction.inserted(&mut self.entries, handle, hash);
         self.dbs[usize::from(content.tag)].keys += 1;
@@ -358,7 +360,7 @@ impl Shard {
         eviction.evicted(entries, handle, hash);
         self.stats.evicted += 1;
         budget.note_eviction();
-        self.ages.record(super::stamp::idle_s(self.entries.stamp(handle), now));
+        self.ages.record(super::eviction::stamp::idle_s(self.entries.stamp(handle), now));
         if self.is_sample_due() {
             let name = self.entries.key(handle);
             self.parts.usage.count(Key { db, name, hash }, Use::Evicted);

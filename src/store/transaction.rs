@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use super::error::Error;
-use super::policy::Policy;
+use super::eviction::policy::Policy;
 
 impl Keyspace<'_> {
     /// Makes room before the first of several writes. Each has a size (key and value), and a number of bytes by which

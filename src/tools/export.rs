@@ -9,7 +9,7 @@ use crate::client::reply::{Reply, with_advice};
 use crate::command::Exported;
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
-use crate::durable::Draft;
+use crate::filesystem::Draft;
 use crate::logging::print_line;
 use crate::resp::{Cause, ErrorCode};
 use crate::slot::SLOTS;

@@ -39,7 +39,7 @@ const ROOMS: &[&str] = &[
     "extensions",
     "collections",
     "net",
-    "durable",
+    "filesystem",
     "feature",
     "slot",
     "glob",
@@ -53,8 +53,15 @@ const LAYERS: [&str; 6] = ["commands", "transaction", "router", "link", "plan", 
 const ONE_TYPE: [&str; 3] = ["collections::stream", "collections::zset", "server::connection"];
 
 /// Folders that only group files by feature. Their files count as children of the module above.
-const FEATURES: [&str; 4] =
-    ["state::auth", "state::clients", "state::durability", "state::transactions"];
+const FEATURES: [&str; 7] = [
+    "state::auth",
+    "state::clients",
+    "state::durability",
+    "state::transactions",
+    "store::compression",
+    "store::eviction",
+    "store::journal",
+];
 
 /// The path of a module from the root.
 type Name = Vec<String>;

@@ -206,7 +206,7 @@ fn every_rule_is_needed() {
     assert_needed("restart", NoStaleRead, |config| config.rules.restart = false);
     assert_needed("refuse", NoStaleRead, |config| config.rules.refuse = false);
     assert_needed("pause", NoNeedlessLoss, |config| config.rules.pause = false);
-    assert_needed("durable", NoStaleRead, |config| {
+    assert_needed("filesystem", NoStaleRead, |config| {
         (config.durable, config.disk_us) = (false, 900_000);
     });
 }

@@ -4,7 +4,7 @@
 //! either has the work of ACL SETUSER, which is to be kept, or users that were deleted from the files, which must not
 //! come back. This record tells the two apart.
 
-use crate::durable::deferred;
+use crate::filesystem::deferred;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;

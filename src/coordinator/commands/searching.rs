@@ -12,8 +12,8 @@ use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::{Planned, Stop};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::lane::{self, Lane};
-use crate::durable::deferred;
 use crate::feature::Feature;
+use crate::filesystem::deferred;
 use crate::resp::{self, Args, ArgsBuf, Error, ErrorCode, Output, Proto, Reply, raw};
 use crate::search::{
     self, Allowance, Answer, Definition, Known, Question, Request, Schema, Wanted,

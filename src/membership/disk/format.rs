@@ -28,7 +28,7 @@ pub(crate) fn encode<T: Serialize>(content: &T) -> serde_json::Result<Vec<u8>> {
 
 /// Reads a file if it exists. `help` is the advice if it is damaged.
 pub(crate) fn read<T: DeserializeOwned>(path: &Path, help: &str) -> Result<Option<T>> {
-    let bytes = match crate::durable::deferred::read(path) {
+    let bytes = match crate::filesystem::deferred::read(path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error).with_context(|| path.display().to_string()),

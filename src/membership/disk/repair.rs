@@ -5,7 +5,7 @@
 //! metadata of a coordinator that decides alone, and the identities of that coordinator's nodes.
 
 use super::{CLUSTER, COORDINATORS, DataDir, GROUP, IDENTITY, INCARNATION, METADATA, TABLE};
-use crate::durable::sync_directory;
+use crate::filesystem::sync_directory;
 use anyhow::{Context, Result, ensure};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! Watches the disk of a node, so that the cluster can warn before the disk is full, and move the slots when it fails.
 
 use crate::cluster::failover::pairs::Disk;
-use crate::durable::deferred;
+use crate::filesystem::deferred;
 use crate::server::Server;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

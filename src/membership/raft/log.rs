@@ -9,7 +9,7 @@
 use super::machine::Snapshots;
 use super::types::{BATCH_BYTES, Entry, Leader, LogId, StorageError, Tables, Vote, weight};
 use crate::cluster::{GroupRule, VoterId, holds, now_ms};
-use crate::durable::reserve;
+use crate::filesystem::reserve;
 use crate::membership::{disk, tasks};
 use anyhow::{Context, Result, bail};
 use openraft::storage::{LogFlushed, RaftLogStorage};

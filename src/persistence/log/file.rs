@@ -4,7 +4,7 @@
 
 use crate::cluster::failover::tenures::Source;
 use crate::config::Setting;
-use crate::durable::Draft;
+use crate::filesystem::Draft;
 use crate::journal;
 use crate::persistence::directory::{self, LATEST, LOG};
 use crate::persistence::format::{Mark, Rounds, Summary, Writer};

@@ -3,7 +3,7 @@
 
 use super::replication::{Keeper, Outflow, Replication, Verdict};
 use crate::config::SyncPolicy;
-use crate::durable::deferred;
+use crate::filesystem::deferred;
 use crate::resp::Error;
 use parking_lot::Mutex;
 use std::sync::Arc;

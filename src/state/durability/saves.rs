@@ -1,7 +1,7 @@
 //! What commands and the thread that writes snapshots share: requests to save, progress and results.
 
 use crate::cluster::failover::tenures::Provenance;
-use crate::durable::deferred;
+use crate::filesystem::deferred;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use crate::collections::{Data, Kind, Object};
-use crate::store::evict::Touch;
+use crate::store::eviction::Touch;
 use crate::store::large::{Large, is_slow_to_free};
 use crate::store::tags::Name;
 use crate::store::usage::Key;

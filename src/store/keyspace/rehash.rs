@@ -4,7 +4,7 @@
 use super::{Keyspace, Stored};
 use crate::store::ChangedKey;
 use crate::store::journal::{Change, Recorder, Taps};
-use crate::store::search::Affected;
+use crate::store::names::Affected;
 use crate::store::{Events, SHARDS, Store, databases, shard_index};
 use smallvec::SmallVec;
 use std::sync::Arc;

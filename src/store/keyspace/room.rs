@@ -2,7 +2,7 @@
 
 use super::Keyspace;
 use crate::store::compression::Urgency;
-use crate::store::tails::FEW;
+use crate::store::eviction::tails::FEW;
 use crate::store::{ALL, Budget, Error, Policy, SHARDS, Shard, indexes, needed, shard_index};
 use std::time::Duration;
 
@@ -226,7 +226,7 @@ impl Keyspace<'_> {
         freed
     }
 
-    /// Returns whether one of the shards in `home` has few keys to evict. See `tails.rs`.
+    /// Returns whether one of the shards in `home` has few keys to evict. See `eviction/tails.rs`.
     fn has_few(&self, home: u32) -> bool {
         let Some(store) = self.store.filter(|store| store.budget.policy() != Policy::NoEviction)
         else {
@@ -257,7 +257,7 @@ impl Keyspace<'_> {
         (0..SHARDS).filter_map(rank).min().map_or(0, |(_, index)| 1 << index)
     }
 
-    /// Returns a random shard, as a bit set, if it has older keys than a random one of `home`. See `tails.rs`.
+    /// Returns a random shard, as a bit set, if it has older keys than a random one of `home`. See `eviction/tails.rs`.
     fn older_than(&self, home: u32) -> u32 {
         let Some(store) = self.store.filter(|_| home != 0) else { return 0 };
         let (other, first) = (fastrand::usize(..SHARDS), fastrand::usize(..SHARDS));

@@ -1,7 +1,7 @@
 //! Finds out from a sample which prefixes are worth a dictionary, and how much compression could save.
 
 use super::Keyspace;
-use crate::store::codec::{Encoder, Footprint, looks_random};
+use crate::store::compression::codec::{Encoder, Footprint, looks_random};
 use crate::store::compression::{Compression, FAMILY_BYTES_MIN, Families, Family, SAMPLED_MIN};
 use crate::store::key_sample::sample;
 use crate::store::{SHARDS, Shard, Store};

@@ -6,14 +6,15 @@
 
 use super::Shard;
 use crate::collections::Kind;
-use crate::store::codec::{Compressed, CompressedRef, Encoder, looks_random};
+use crate::store::compression::codec::{Compressed, CompressedRef, Encoder, looks_random};
 use crate::store::compression::{Families, Urgency, VALUE_BYTES};
 use crate::store::content::{Content, Input, TypeByte};
 use crate::store::entry::COPIED;
+use crate::store::eviction::stamp;
 use crate::store::meta::Meta;
 use crate::store::tags::Name;
 use crate::store::value::{Str, ValueRef};
-use crate::store::{Budget, Error, stamp};
+use crate::store::{Budget, Error};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::sync::Arc;

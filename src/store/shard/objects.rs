@@ -4,7 +4,7 @@ use super::super::Budget;
 use super::super::content::Content;
 use super::super::effect::Effect;
 use super::super::events::Classes;
-use super::super::evict::Touch;
+use super::super::eviction::Touch;
 use super::super::journal::Extent;
 use super::super::object::AnyObject;
 use super::super::tags::Name;

@@ -1,11 +1,11 @@
 //! Connects a reader of the journal to the shards, and walks through them for it.
 
-use super::DbSet;
-use super::journal::ChangedKey;
-use super::journal::{Change, Recorder, Tap, Taps};
-use super::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
-use super::{SHARDS, Shard, Store};
 use crate::slot::SlotSet;
+use crate::store::DbSet;
+use crate::store::journal::ChangedKey;
+use crate::store::journal::{Change, Recorder, Tap, Taps};
+use crate::store::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
+use crate::store::{SHARDS, Shard, Store};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -31,7 +31,7 @@ impl Feed {
             let tap = Tap { recorder, slots, filling: DbSet::MAX, cursor: Some(0) };
             store.lock(index).followers.journal.taps.push(tap);
         }
-        Feed { store, recorder, unfinished: super::ALL, turn: 0 }
+        Feed { store, recorder, unfinished: crate::store::ALL, turn: 0 }
     }
 
     fn tap<'s>(&self, shard: &'s mut Shard) -> Option<&'s mut Tap> {
@@ -104,7 +104,7 @@ impl Feed {
                 (tap.filling, tap.cursor) = (databases, Some(0));
             }
         }
-        self.unfinished = super::ALL;
+        self.unfinished = crate::store::ALL;
     }
 
     /// Limits the reader to fewer slots.

@@ -3,11 +3,11 @@
 
 mod training;
 
-use super::codec::Encoder;
-use super::compression::{Family, Trained, Urgency};
-use super::shard::{Effort, Job};
-use super::sweep::BUCKETS_PER_STEP;
-use super::{Keyspace, SHARDS, Shard, Store};
+use crate::store::compression::codec::Encoder;
+use crate::store::compression::{Family, Trained, Urgency};
+use crate::store::shard::{Effort, Job};
+use crate::store::sweep::BUCKETS_PER_STEP;
+use crate::store::{Keyspace, SHARDS, Shard, Store};
 use parking_lot::MutexGuard;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};

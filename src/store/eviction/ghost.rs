@@ -26,7 +26,7 @@ impl Ghost {
 
 /// The last evicted keys, about as many as [`Ghosts::resize`] asked for.
 #[derive(Default)]
-pub(super) struct Ghosts {
+pub(in crate::store) struct Ghosts {
     sets: Vec<[Ghost; WAYS]>,
     /// How many it is meant to remember, and the evictions so far.
     wanted: usize,
@@ -35,13 +35,13 @@ pub(super) struct Ghosts {
 
 impl Ghosts {
     /// Returns the memory that it takes, in bytes.
-    pub(super) fn bytes(&self) -> usize {
+    pub(in crate::store) fn bytes(&self) -> usize {
         self.sets.len() * size_of::<[Ghost; WAYS]>()
     }
 
     /// Makes room for `wanted` hashes, if that differs by more than a quarter. This starts with an empty table: the
     /// policy loses a little history now and then, but no time is spent on copying.
-    pub(super) fn resize(&mut self, wanted: usize) {
+    pub(in crate::store) fn resize(&mut self, wanted: usize) {
         let difference = wanted.abs_diff(self.wanted);
         if wanted == 0 || difference > self.wanted / 4 {
             self.wanted = wanted;
@@ -52,7 +52,7 @@ impl Ghosts {
     }
 
     /// Remembers a key that is evicted.
-    pub(super) fn remember(&mut self, hash: u32) {
+    pub(in crate::store) fn remember(&mut self, hash: u32) {
         self.evictions += 1;
         let time = self.time();
         if let Some(set) = self.set(hash) {
@@ -64,7 +64,7 @@ impl Ghosts {
     }
 
     /// Returns whether a key was evicted recently, and forgets it.
-    pub(super) fn take(&mut self, hash: u32) -> bool {
+    pub(in crate::store) fn take(&mut self, hash: u32) -> bool {
         let time = self.time();
         let Some(set) = self.set(hash) else { return false };
         let found = set.iter_mut().find(|ghost| ghost.is(hash));

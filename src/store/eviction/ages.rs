@@ -21,13 +21,13 @@ impl Default for Ages {
 
 impl Ages {
     /// Counts a key that had been idle for this many seconds.
-    pub(super) fn record(&mut self, seconds: u64) {
+    pub(in crate::store) fn record(&mut self, seconds: u64) {
         self.counts[bucket(seconds)] += 1;
         self.sum += seconds;
     }
 
     /// Adds the counts of another shard.
-    pub(super) fn add(&mut self, other: &Ages) {
+    pub(in crate::store) fn add(&mut self, other: &Ages) {
         for (sum, count) in self.counts.iter_mut().zip(&other.counts) {
             *sum += count;
         }

@@ -13,36 +13,36 @@ const IDLE_MAX: u32 = SECONDS - (1 << 20);
 
 /// How fast the counter rises and falls.
 #[derive(Clone, Copy)]
-pub(super) struct Decay {
+pub(in crate::store) struct Decay {
     /// `lfu-log-factor`: the larger, the slower the counter rises.
-    pub(super) log_factor: u32,
+    pub(in crate::store) log_factor: u32,
     /// `lfu-decay-time`: minutes without use that reduce it by one; 0 means never.
-    pub(super) minutes: u32,
+    pub(in crate::store) minutes: u32,
 }
 
 /// Returns the stamp of a key that is used for the first time, at `now` in milliseconds.
-pub(super) fn new(now: u64) -> u32 {
+pub(in crate::store) fn new(now: u64) -> u32 {
     seconds(now) << 8 | u32::from(NEW)
 }
 
 /// Returns how often a key was used, as S3-FIFO counts it; 0 for one that is new.
-pub(super) fn uses(stamp: u32) -> u8 {
+pub(in crate::store) fn uses(stamp: u32) -> u8 {
     (stamp as u8 ^ NEW) & 3
 }
 
 /// Returns the stamp with another number of uses.
-pub(super) fn with_uses(stamp: u32, uses: u8) -> u32 {
+pub(in crate::store) fn with_uses(stamp: u32, uses: u8) -> u32 {
     stamp & !3 | u32::from((uses ^ NEW) & 3)
 }
 
 /// Returns the stamp after a use that is not counted.
-pub(super) fn used(stamp: u32, now: u64) -> u32 {
+pub(in crate::store) fn used(stamp: u32, now: u64) -> u32 {
     seconds(now) << 8 | stamp & 0xFF
 }
 
 /// Returns the stamp after a use that is counted: the counter rises at random, less often the higher it is. `chance` is
 /// a random number below 1.
-pub(super) fn counted(stamp: u32, now: u64, decay: Decay, chance: f64) -> u32 {
+pub(in crate::store) fn counted(stamp: u32, now: u64, decay: Decay, chance: f64) -> u32 {
     let count = count(stamp, now, decay);
     let above = f64::from(count.saturating_sub(NEW));
     let rises = count < u8::MAX && chance < 1.0 / (above * f64::from(decay.log_factor) + 1.0);
@@ -52,17 +52,17 @@ pub(super) fn counted(stamp: u32, now: u64, decay: Decay, chance: f64) -> u32 {
 }
 
 /// Returns the stamp of a key that was last used `idle_s` seconds before `now`.
-pub(super) fn idle(stamp: u32, now: u64, idle_s: u64) -> u32 {
+pub(in crate::store) fn idle(stamp: u32, now: u64, idle_s: u64) -> u32 {
     used(stamp, now.saturating_sub(idle_s.min(IDLE_MAX.into()) * 1000))
 }
 
 /// Returns the stamp of a key with this counter.
-pub(super) fn with_count(now: u64, count: u8) -> u32 {
+pub(in crate::store) fn with_count(now: u64, count: u8) -> u32 {
     seconds(now) << 8 | u32::from(count)
 }
 
 /// Returns the counter as it is at `now`, after the decay since the last use.
-pub(super) fn count(stamp: u32, now: u64, decay: Decay) -> u8 {
+pub(in crate::store) fn count(stamp: u32, now: u64, decay: Decay) -> u8 {
     let count = (stamp & 0xFF) as u8;
     // Whole minutes of the clock, as Redis counts them.
     let then = stamp >> 8;
@@ -72,7 +72,7 @@ pub(super) fn count(stamp: u32, now: u64, decay: Decay) -> u8 {
 }
 
 /// Returns the time since the last use, in seconds.
-pub(super) fn idle_s(stamp: u32, now: u64) -> u64 {
+pub(in crate::store) fn idle_s(stamp: u32, now: u64) -> u64 {
     elapsed(stamp, now).into()
 }
 

@@ -15,7 +15,7 @@ pub enum Policy {
     AllkeysLrm,
     /// Any key.
     AllkeysRandom,
-    /// S3-FIFO (Yang et al., SOSP 2023), which a scan cannot flush; `store/evict.rs` explains it, and why it was
+    /// S3-FIFO (Yang et al., SOSP 2023), which a scan cannot flush; `store/eviction.rs` explains it, and why it was
     /// chosen.
     AllkeysS3fifo,
     /// As `AllkeysLru`, among the keys that expire.
@@ -97,12 +97,12 @@ impl Policy {
     }
 
     /// Returns whether its eviction order contains only keys that expire.
-    pub(super) fn orders_volatile(self) -> bool {
+    pub(in crate::store) fn orders_volatile(self) -> bool {
         matches!(self, VolatileLru | VolatileLrm)
     }
 
     /// Returns whether reading a key moves it in the order of eviction.
-    pub(super) fn renews_on_read(self) -> bool {
+    pub(in crate::store) fn renews_on_read(self) -> bool {
         !matches!(self, AllkeysLrm | VolatileLrm | AllkeysS3fifo)
     }
 }

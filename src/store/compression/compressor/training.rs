@@ -1,7 +1,7 @@
 //! Trains the dictionaries of families: soon after they are founded, when their values change in kind, and when they are
 //! old, so that pieces of deleted values do not stay.
 
-use crate::store::codec::{Compressed, Encoder, looks_random};
+use crate::store::compression::codec::{Compressed, Encoder, looks_random};
 use crate::store::compression::{FAMILY_BYTES_MIN, Families, Family, SAMPLED_MIN, Trained};
 use crate::store::key_sample::sample;
 use crate::store::{SHARDS, Shard, Store};

@@ -1,28 +1,28 @@
 //! The eviction order: intrusive linked lists of entries, most recent first.
 
-use super::arena::NONE;
-use super::entry::Entries;
+use crate::store::arena::NONE;
+use crate::store::entry::Entries;
 
 /// The lists that an entry can be in; its header says which.
-pub(super) mod list {
+pub(in crate::store) mod list {
     /// None: the policy never evicts it.
-    pub(in super::super) const NONE: u8 = 0;
+    pub(in crate::store) const NONE: u8 = 0;
     /// All entries that the policy may evict, or under S3-FIFO its main queue.
-    pub(in super::super) const MAIN: [u8; 2] = [1, 2];
+    pub(in crate::store) const MAIN: [u8; 2] = [1, 2];
     /// New entries, under S3-FIFO.
-    pub(in super::super) const SMALL: u8 = 3;
+    pub(in crate::store) const SMALL: u8 = 3;
     /// Number of lists.
-    pub(in super::super) const COUNT: usize = 4;
+    pub(in crate::store) const COUNT: usize = 4;
 }
 
 /// The ends of a list.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Ends {
-    pub(super) newest: u32,
-    pub(super) oldest: u32,
+pub(in crate::store) struct Ends {
+    pub(in crate::store) newest: u32,
+    pub(in crate::store) oldest: u32,
     /// Bytes charged for its entries.
-    pub(super) bytes: usize,
-    pub(super) len: usize,
+    pub(in crate::store) bytes: usize,
+    pub(in crate::store) len: usize,
 }
 
 /// Number of deferred promotions.
@@ -33,7 +33,7 @@ const DEFERRED: usize = 4;
 /// A used entry is promoted a little later, when its neighbours have been prefetched. All other operations on the lists
 /// apply the deferred promotions first.
 #[derive(Default)]
-pub(super) struct Order {
+pub(in crate::store) struct Order {
     lists: [Ends; list::COUNT],
     /// Ring of the entries to be promoted, and the index of the first.
     deferred: [u32; DEFERRED],
@@ -42,20 +42,20 @@ pub(super) struct Order {
 
 impl Order {
     /// Returns the ends of a list. Deferred promotions are missing until [`Order::settle`] is called.
-    pub(super) fn ends(&self, list: u8) -> Ends {
+    pub(in crate::store) fn ends(&self, list: u8) -> Ends {
         self.lists[usize::from(list)]
     }
 
     /// Returns the entries whose promotion is deferred, oldest first.
     #[cfg(any(test, fuzzing))]
-    pub(super) fn deferred(&self) -> impl Iterator<Item = u32> {
+    pub(in crate::store) fn deferred(&self) -> impl Iterator<Item = u32> {
         let in_order = (0..DEFERRED).map(|nth| self.deferred[(self.first + nth) % DEFERRED]);
         in_order.filter(|&handle| handle != NONE)
     }
 
     /// Applies deferred promotions. Must be called before other code changes links or handles of entries.
     #[inline]
-    pub(super) fn settle(&mut self, entries: &mut Entries) {
+    pub(in crate::store) fn settle(&mut self, entries: &mut Entries) {
         if self.deferred != [NONE; DEFERRED] {
             self.settle_all(entries);
         }
@@ -72,7 +72,7 @@ impl Order {
     }
 
     /// Puts an entry that is in no list at the newest end of one.
-    pub(super) fn push_newest(&mut self, entries: &mut Entries, list: u8, handle: u32) {
+    pub(in crate::store) fn push_newest(&mut self, entries: &mut Entries, list: u8, handle: u32) {
         self.settle(entries);
         let charge = entries.charge(handle);
         let ends = &mut self.lists[usize::from(list)];
@@ -90,7 +90,7 @@ impl Order {
     }
 
     /// Puts an entry that is in no list at the oldest end of one.
-    pub(super) fn push_oldest(&mut self, entries: &mut Entries, list: u8, handle: u32) {
+    pub(in crate::store) fn push_oldest(&mut self, entries: &mut Entries, list: u8, handle: u32) {
         self.settle(entries);
         let charge = entries.charge(handle);
         let ends = &mut self.lists[usize::from(list)];
@@ -108,7 +108,12 @@ impl Order {
     }
 
     /// Inserts an entry next to `older`, on its newer side. The entry must not be in a list.
-    pub(super) fn insert_after(&mut self, entries: &mut Entries, older: u32, handle: u32) {
+    pub(in crate::store) fn insert_after(
+        &mut self,
+        entries: &mut Entries,
+        older: u32,
+        handle: u32,
+    ) {
         self.settle(entries);
         let (list, newer) = (entries.meta(older).list(), entries.newer(older));
         let ends = &mut self.lists[usize::from(list)];
@@ -125,7 +130,7 @@ impl Order {
     }
 
     /// Takes an entry out of the list it is in, if any.
-    pub(super) fn unlink(&mut self, entries: &mut Entries, handle: u32) {
+    pub(in crate::store) fn unlink(&mut self, entries: &mut Entries, handle: u32) {
         self.settle(entries);
         let meta = entries.meta(handle);
         if meta.list() == list::NONE {
@@ -153,7 +158,7 @@ impl Order {
 
     /// Makes an entry the newest of its list: prefetches its neighbours now, and relinks it later.
     #[inline]
-    pub(super) fn renew(&mut self, entries: &mut Entries, handle: u32) {
+    pub(in crate::store) fn renew(&mut self, entries: &mut Entries, handle: u32) {
         // A hot key, or a command that reads before it writes.
         if self.deferred[(self.first + DEFERRED - 1) % DEFERRED] == handle {
             return;
@@ -167,7 +172,7 @@ impl Order {
     }
 
     /// Makes an entry the newest of its list, at once.
-    pub(super) fn make_newest(&mut self, entries: &mut Entries, handle: u32) {
+    pub(in crate::store) fn make_newest(&mut self, entries: &mut Entries, handle: u32) {
         let list = entries.meta(handle).list();
         let newest = self.lists[usize::from(list)].newest;
         if list == list::NONE || newest == handle {
@@ -187,7 +192,7 @@ impl Order {
     }
 
     /// Updates the neighbours of an entry that has moved to another cell.
-    pub(super) fn moved(&mut self, entries: &mut Entries, old: u32, new: u32) {
+    pub(in crate::store) fn moved(&mut self, entries: &mut Entries, old: u32, new: u32) {
         debug_assert!(self.deferred == [NONE; DEFERRED], "promotions are still deferred");
         let list = entries.meta(new).list();
         if list == list::NONE {
@@ -211,7 +216,7 @@ impl Order {
     }
 
     /// Updates the bytes of a list after the charge of one of its entries has changed.
-    pub(super) fn recharge(&mut self, list: u8, before: usize, after: usize) {
+    pub(in crate::store) fn recharge(&mut self, list: u8, before: usize, after: usize) {
         if list != list::NONE {
             let bytes = &mut self.lists[usize::from(list)].bytes;
             *bytes = *bytes - before + after;

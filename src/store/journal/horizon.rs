@@ -21,7 +21,7 @@ pub(crate) struct Horizon {
 }
 
 impl Horizon {
-    pub(super) fn new() -> Self {
+    pub(in crate::store) fn new() -> Self {
         Horizon { holds: Mutex::default(), earliest: AtomicU64::new(u64::MAX) }
     }
 
@@ -34,7 +34,7 @@ impl Horizon {
     }
 
     /// Releases the holds that have lapsed.
-    pub(super) fn prune(&self, now: u64) {
+    pub(in crate::store) fn prune(&self, now: u64) {
         if self.earliest.load(Relaxed) != u64::MAX {
             self.change(|holds| holds.retain(|_, hold| now < hold.lapses_at));
         }
@@ -49,7 +49,7 @@ impl Horizon {
 
     /// Returns the time up to which deadlines are due.
     #[inline]
-    pub(super) fn limit(&self, now: u64) -> u64 {
+    pub(in crate::store) fn limit(&self, now: u64) -> u64 {
         now.min(self.earliest.load(Relaxed))
     }
 }

@@ -17,10 +17,10 @@ use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 /// A shard with fewer keys than this has only a few.
-pub(super) const FEW: usize = 32;
+pub(in crate::store) const FEW: usize = 32;
 
 /// What shards are compared by, as last noted: it is read without their locks.
-pub(super) struct Tails<const SHARDS: usize> {
+pub(in crate::store) struct Tails<const SHARDS: usize> {
     /// When the next key to evict was last used, in seconds since 1970.
     used_at: [AtomicU32; SHARDS],
     keys: [AtomicU32; SHARDS],
@@ -37,13 +37,13 @@ impl<const SHARDS: usize> Default for Tails<SHARDS> {
 
 impl<const SHARDS: usize> Tails<SHARDS> {
     /// Notes for how long the next key to evict from a shard has not been used; `None` if there is none.
-    pub(super) fn note_idle(&self, shard: usize, idle_s: Option<u64>, now: u64) {
+    pub(in crate::store) fn note_idle(&self, shard: usize, idle_s: Option<u64>, now: u64) {
         let used_at = idle_s.map_or(u32::MAX, |idle_s| (now / 1000).saturating_sub(idle_s) as u32);
         self.used_at[shard].store(used_at, Relaxed);
     }
 
     /// Returns whether the next key of another shard has been idle for longer, by a quarter and a few seconds.
-    pub(super) fn is_older(&self, other: usize, than: usize, now: u64) -> bool {
+    pub(in crate::store) fn is_older(&self, other: usize, than: usize, now: u64) -> bool {
         let idle_s =
             |shard: usize| ((now / 1000) as u32).saturating_sub(self.used_at[shard].load(Relaxed));
         let idle_here_s = idle_s(than);
@@ -51,7 +51,7 @@ impl<const SHARDS: usize> Tails<SHARDS> {
     }
 
     /// Returns the shard whose next key has been idle for longest; of those that are equal, the one with most keys.
-    pub(super) fn oldest(&self) -> usize {
+    pub(in crate::store) fn oldest(&self) -> usize {
         let age = |&shard: &usize| {
             (Reverse(self.used_at[shard].load(Relaxed)), self.keys[shard].load(Relaxed))
         };
@@ -59,12 +59,12 @@ impl<const SHARDS: usize> Tails<SHARDS> {
     }
 
     /// Notes the number of keys of a shard.
-    pub(super) fn note_keys(&self, shard: usize, keys: usize) {
+    pub(in crate::store) fn note_keys(&self, shard: usize, keys: usize) {
         self.keys[shard].store(u32::try_from(keys).unwrap_or(u32::MAX), Relaxed);
     }
 
     /// Returns whether a shard has more than `than` keys, by an eighth and a few.
-    pub(super) fn has_more(&self, shard: usize, than: usize) -> bool {
+    pub(in crate::store) fn has_more(&self, shard: usize, than: usize) -> bool {
         self.keys[shard].load(Relaxed) as usize > than + than / 8 + 8
     }
 }

@@ -1,8 +1,8 @@
 //! Compressed values, and the zstd dictionaries that they refer to.
 
-use super::content::TypeByte;
-use super::value::ValueRef;
-use super::value::ValueType;
+use crate::store::content::TypeByte;
+use crate::store::value::ValueRef;
+use crate::store::value::ValueType;
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock};
@@ -24,7 +24,7 @@ thread_local! {
 }
 
 /// The memory of a store's dictionaries. Each of them has a reference to it.
-pub(super) type Footprint = Arc<AtomicUsize>;
+pub(in crate::store) type Footprint = Arc<AtomicUsize>;
 
 /// A part of a [`Footprint`], until it is dropped.
 struct Share(Footprint, usize);
@@ -43,7 +43,7 @@ impl Drop for Share {
 }
 
 /// What is needed to decompress values. It has pieces of other values, and is freed with the last one that needs it.
-pub(super) struct Dictionary {
+pub(in crate::store) struct Dictionary {
     tables: DDict<'static>,
     /// Values are to leave it.
     is_retired: AtomicBool,
@@ -51,18 +51,18 @@ pub(super) struct Dictionary {
 }
 
 impl Dictionary {
-    pub(super) fn is_retired(&self) -> bool {
+    pub(in crate::store) fn is_retired(&self) -> bool {
         self.is_retired.load(Relaxed)
     }
 
-    pub(super) fn retire(&self) {
+    pub(in crate::store) fn retire(&self) {
         self.is_retired.store(true, Relaxed);
     }
 }
 
 /// What is needed to compress values with a dictionary.
-pub(super) struct Encoder {
-    pub(super) dictionary: Arc<Dictionary>,
+pub(in crate::store) struct Encoder {
+    pub(in crate::store) dictionary: Arc<Dictionary>,
     tables: CDict<'static>,
     /// The bytes of the values that it was given, and what remained of them.
     given: AtomicUsize,
@@ -71,7 +71,7 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    pub(super) fn new(content: &[u8], footprint: &Footprint) -> Option<Arc<Self>> {
+    pub(in crate::store) fn new(content: &[u8], footprint: &Footprint) -> Option<Arc<Self>> {
         let (tables, encoding) = (DDict::try_create(content)?, CDict::try_create(content, LEVEL)?);
         let _share = Share::new(footprint, tables.sizeof());
         Some(Arc::new(Encoder {
@@ -84,7 +84,7 @@ impl Encoder {
     }
 
     /// Returns the one with an empty dictionary, which is never retired.
-    pub(super) fn empty() -> Option<&'static Arc<Self>> {
+    pub(in crate::store) fn empty() -> Option<&'static Arc<Self>> {
         static EMPTY: LazyLock<Option<Arc<Encoder>>> =
             LazyLock::new(|| Encoder::new(&[], &Footprint::default()));
         EMPTY.as_ref()
@@ -92,7 +92,7 @@ impl Encoder {
 
     /// Takes samples as a dictionary, up to so many bytes. That takes microseconds, and saves four fifths of what a
     /// trained one does.
-    pub(super) fn untrained<'a>(
+    pub(in crate::store) fn untrained<'a>(
         samples: impl Iterator<Item = &'a [u8]>,
         bytes: usize,
         footprint: &Footprint,
@@ -104,7 +104,7 @@ impl Encoder {
 
     /// Trains the content of a dictionary of up to so many bytes, in about 0.1 s. Returns `None` if the samples are too
     /// few.
-    pub(super) fn train(samples: &[&[u8]], bytes: usize) -> Option<Vec<u8>> {
+    pub(in crate::store) fn train(samples: &[&[u8]], bytes: usize) -> Option<Vec<u8>> {
         let mut content = zstd::dict::from_samples(samples, bytes).ok()?;
         // Without an id (RFC 8878, section 5), frames do not name their dictionary.
         content.get_mut(4..8)?.fill(0);
@@ -112,7 +112,7 @@ impl Encoder {
     }
 
     /// Returns the frame of a value, whether or not that is shorter.
-    pub(super) fn frame(&self, value: &[u8]) -> Option<Vec<u8>> {
+    pub(in crate::store) fn frame(&self, value: &[u8]) -> Option<Vec<u8>> {
         let mut frame = Vec::with_capacity(zstd_safe::compress_bound(value.len()));
         let compress = |it: &mut CCtx<'_>| it.compress_using_cdict(&mut frame, value, &self.tables);
         COMPRESSOR.with_borrow_mut(compress).ok()?;
@@ -121,7 +121,7 @@ impl Encoder {
     }
 
     /// Returns the frame of a value, if that saves an eighth. Less is not worth the time of each read.
-    pub(super) fn shrink(&self, value: &[u8]) -> Option<Vec<u8>> {
+    pub(in crate::store) fn shrink(&self, value: &[u8]) -> Option<Vec<u8>> {
         let frame = self.frame(value).filter(|it| it.len() + 2 <= value.len() - value.len() / 8);
         self.given.fetch_add(value.len(), Relaxed);
         self.remaining.fetch_add(frame.as_ref().map_or(value.len(), Vec::len), Relaxed);
@@ -129,18 +129,18 @@ impl Encoder {
     }
 
     /// Returns how many bytes it was given since the last call of [`Encoder::take_ratio`].
-    pub(super) fn given(&self) -> usize {
+    pub(in crate::store) fn given(&self) -> usize {
         self.given.load(Relaxed)
     }
 
     /// Returns by which factor these have shrunk.
-    pub(super) fn take_ratio(&self) -> f64 {
+    pub(in crate::store) fn take_ratio(&self) -> f64 {
         let [given, remaining] = [&self.given, &self.remaining].map(|it| it.swap(0, Relaxed));
         given.max(1) as f64 / remaining.max(1) as f64
     }
 
     /// Returns by which factor some values shrink.
-    pub(super) fn measure<'a>(&self, values: impl Iterator<Item = &'a [u8]>) -> f64 {
+    pub(in crate::store) fn measure<'a>(&self, values: impl Iterator<Item = &'a [u8]>) -> f64 {
         self.take_ratio();
         values.for_each(|value| drop(self.shrink(value)));
         self.take_ratio()
@@ -149,7 +149,7 @@ impl Encoder {
 
 /// Returns whether a value looks compressed or encrypted already. Of 64 bytes, text has up to 40 different ones, and
 /// such a value about 57.
-pub(super) fn looks_random(value: &[u8]) -> bool {
+pub(in crate::store) fn looks_random(value: &[u8]) -> bool {
     let (mut seen, count) = ([0u64; 4], value.len().min(COMPARED_BYTES));
     for byte in value.iter().step_by((value.len() / COMPARED_BYTES).max(1)).take(count) {
         seen[usize::from(byte / 64)] |= 1 << (byte % 64);
@@ -161,18 +161,18 @@ pub(super) fn looks_random(value: &[u8]) -> bool {
 #[derive(Clone, Copy)]
 pub(crate) struct CompressedRef<'a> {
     /// The type byte that it has when it is decompressed.
-    pub(super) what: TypeByte,
-    pub(super) dictionary: &'a Arc<Dictionary>,
-    pub(super) frame: &'a [u8],
+    pub(in crate::store) what: TypeByte,
+    pub(in crate::store) dictionary: &'a Arc<Dictionary>,
+    pub(in crate::store) frame: &'a [u8],
 }
 
 impl CompressedRef<'_> {
-    pub(super) fn kind(self) -> ValueType {
+    pub(in crate::store) fn kind(self) -> ValueType {
         self.what.kind()
     }
 
     /// Returns the number of bytes that it has when it is decompressed.
-    pub(super) fn len(self) -> usize {
+    pub(in crate::store) fn len(self) -> usize {
         let (mut header, len) = ([0; HEADER_BYTES_MAX], HEADER_BYTES_MAX - MAGIC.len());
         let start = &self.frame[..self.frame.len().min(len)];
         header[..MAGIC.len()].copy_from_slice(&MAGIC);
@@ -184,7 +184,7 @@ impl CompressedRef<'_> {
     }
 
     /// Replaces the content of a buffer by the decompressed bytes.
-    pub(super) fn decompress(self, buffer: &mut Vec<u8>) {
+    pub(in crate::store) fn decompress(self, buffer: &mut Vec<u8>) {
         buffer.clear();
         buffer.reserve_exact(self.len());
         DECOMPRESSOR.with_borrow_mut(|(context, frame)| {
@@ -205,13 +205,13 @@ impl CompressedRef<'_> {
 /// The same outside the store.
 #[derive(Clone)]
 pub(crate) struct Compressed {
-    pub(super) what: TypeByte,
-    pub(super) dictionary: Arc<Dictionary>,
-    pub(super) frame: Vec<u8>,
+    pub(in crate::store) what: TypeByte,
+    pub(in crate::store) dictionary: Arc<Dictionary>,
+    pub(in crate::store) frame: Vec<u8>,
 }
 
 impl Compressed {
-    pub(super) fn as_ref(&self) -> CompressedRef<'_> {
+    pub(in crate::store) fn as_ref(&self) -> CompressedRef<'_> {
         CompressedRef { what: self.what, dictionary: &self.dictionary, frame: &self.frame }
     }
 

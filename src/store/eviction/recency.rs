@@ -4,11 +4,11 @@
 //! remembered: the next one belongs beside it. The first key of a class is inserted near the closest of some random
 //! ones. Keys whose idle times differ by less than a quarter may be in either order.
 
-use super::arena::NONE;
-use super::entry::Entries;
-use super::index::Index;
-use super::order::Order;
-use super::stamp;
+use crate::store::arena::NONE;
+use crate::store::entry::Entries;
+use crate::store::eviction::order::Order;
+use crate::store::eviction::stamp;
+use crate::store::index::Index;
 
 /// Number of classes: four for each bit of an idle time.
 const CLASSES: usize = 4 * 24;
@@ -19,7 +19,7 @@ const STEPS_MAX: usize = 16;
 
 /// The hash and the handle of the last key that was inserted with each class. It may have been removed, moved or used
 /// since.
-pub(super) struct Anchors([(u64, u32); CLASSES]);
+pub(in crate::store) struct Anchors([(u64, u32); CLASSES]);
 
 impl Default for Anchors {
     fn default() -> Self {
@@ -35,7 +35,7 @@ fn class_of(idle_s: u64) -> usize {
 
 impl Anchors {
     /// Moves an entry to the position in its list that matches its stamp.
-    pub(super) fn reorder(
+    pub(in crate::store) fn reorder(
         &mut self,
         (order, entries, index): (&mut Order, &mut Entries, &Index),
         (hash, handle): (u64, u32),

@@ -17,16 +17,23 @@
 //! the memory, one use saves them, as many hashes are remembered as there are keys (6 bytes each, charged), and
 //! overwriting a key does not count as a use.
 
+pub(super) mod ages;
+pub(super) mod ghost;
+pub(super) mod order;
+pub(super) mod policy;
+pub(super) mod recency;
+pub(super) mod stamp;
+pub(super) mod tails;
+
 use super::arena::NONE;
 use super::budget::Budget;
 use super::entry::Entries;
-use super::ghost::Ghosts;
 use super::index::Index;
-use super::order::{Order, list};
-use super::policy::Policy;
-use super::recency::Anchors;
-use super::stamp;
 use super::wheel::Wheel;
+use ghost::Ghosts;
+use order::{Order, list};
+use policy::Policy;
+use recency::Anchors;
 
 /// Fraction of the memory that new keys may take under S3-FIFO.
 const SMALL_PART: usize = 10;
