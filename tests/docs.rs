@@ -284,6 +284,19 @@ fn links_lead_somewhere() {
 }
 
 #[test]
+fn the_architecture_names_files_that_exist() {
+    let mut complaints = Vec::new();
+    for (page, text) in pages().iter().filter(|(page, _)| page.starts_with("docs/architecture")) {
+        let paths = text.split('`').filter(|code| code.ends_with(".rs") && !code.contains(' '));
+        let is_missing =
+            |path: &&str| ["src", "."].iter().all(|it| !root().join(it).join(path).exists());
+        complaints
+            .extend(paths.filter(is_missing).map(|path| format!("{page}: no file src/{path}")));
+    }
+    report(&complaints);
+}
+
+#[test]
 fn every_page_is_in_the_index() {
     let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
     let mut complaints = Vec::new();

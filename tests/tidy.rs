@@ -1,5 +1,6 @@
 //! Rules that the compiler does not check: a description at the top of each file, and a test case for each command.
 
+mod names;
 mod rooms;
 mod syntax;
 
