@@ -137,7 +137,7 @@ fn password() {
 fn shutdown_is_no_failure() {
     let mut node = Server::node(&[]);
     assert_eq!(answer(&[&node.addr, "shutdown"]), "");
-    assert!(node.wait_exit(std::time::Duration::from_secs(10)).success());
+    assert!(node.wait_exit().success());
 }
 
 /// Whoever handles the messages of a subscription must notice that no more will come.

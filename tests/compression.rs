@@ -6,7 +6,6 @@ use crate::util::{Conn, Server, Value, http, larder, ok, request, wait_for};
 use std::ops::Range;
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(60);
 const MAXMEMORY: u64 = 8 << 20;
 const FULL: [&str; 4] = ["--maxmemory", "8mb", "--maxmemory-policy", "noeviction"];
 /// At least so many records fit. Without compression, fewer than 30,000 do.
@@ -54,7 +53,7 @@ fn fill(conn: &mut Conn) -> usize {
             count += accepted;
         }
         let mut used = 0;
-        wait_for("the compressor rests", LIMIT, || {
+        wait_for("the compressor rests", || {
             std::thread::sleep(Duration::from_millis(300));
             let now = field(conn, "used_memory");
             std::mem::replace(&mut used, now) == now
@@ -80,7 +79,7 @@ fn check_node(node: &Server) {
     // A block of keys, and a dictionary, are counted before room is made for them.
     let peak = field(&mut conn, "used_memory_peak");
     assert!(peak <= MAXMEMORY + MAXMEMORY / 16, "{peak}");
-    wait_for("the limit holds", LIMIT, || field(&mut conn, "used_memory") <= MAXMEMORY);
+    wait_for("the limit holds", || field(&mut conn, "used_memory") <= MAXMEMORY);
 }
 
 fn field(conn: &mut Conn, name: &str) -> u64 {
@@ -105,7 +104,7 @@ fn a_cache_compresses_before_it_evicts_unless_that_is_off() {
     for first in (15_000..36_000).step_by(1000) {
         write(&mut conn, first..first + 1000);
         // On a busy machine, writes may outrun the thread that compresses, and then keys are evicted.
-        wait_for("room", LIMIT, || field(&mut conn, "used_memory") <= MAXMEMORY / 16 * 15);
+        wait_for("room", || field(&mut conn, "used_memory") <= MAXMEMORY / 16 * 15);
     }
     check(&mut conn, 36_000);
     check_node(&node);
@@ -122,7 +121,7 @@ fn a_lower_limit_is_met_by_compression() {
     let mut conn = node.conn();
     write(&mut conn, 0..40_000);
     assert_eq!(conn.cmd("CONFIG SET maxmemory 8mb"), ok());
-    wait_for("the limit holds", LIMIT, || field(&mut conn, "used_memory") <= MAXMEMORY);
+    wait_for("the limit holds", || field(&mut conn, "used_memory") <= MAXMEMORY);
     check(&mut conn, 40_000);
 }
 
@@ -289,7 +288,7 @@ fn a_full_node_fills_its_standby_and_fails_over() {
         wait_in_sync(&cluster, 1);
         cluster.nodes[0].server.kill();
         let mut conn = cluster.conn();
-        wait_for("a takeover", LIMIT, || matches!(conn.cmd("GET user:0"), Value::Bulk(_)));
+        wait_for("a takeover", || matches!(conn.cmd("GET user:0"), Value::Bulk(_)));
         check(&mut conn, count);
         check_node(&cluster.nodes[standby].server);
     }

@@ -88,7 +88,7 @@ impl Home {
     /// Returns the message of a command that must fail.
     fn failure(&self, args: &[&str]) -> String {
         let (mut process, _lines) = Server::launch(&mut self.command(args));
-        assert_eq!(process.wait_exit(LIMIT).code(), Some(1), "{}", process.last_words());
+        assert_eq!(process.wait_exit().code(), Some(1), "{}", process.last_words());
         process.last_words()
     }
 
@@ -98,7 +98,7 @@ impl Home {
         let before = server.stderr().len();
         server.signal("HUP");
         let log = || server.stderr()[before..].to_owned();
-        wait_for("the reload", LIMIT, || {
+        wait_for("the reload", || {
             let log = log();
             log.ends_with('\n')
                 && (log.contains("configuration reloaded") || log.contains("stays as it was"))
@@ -133,6 +133,6 @@ fn has(text: &str, part: &str) {
 
 fn stop(mut server: Server) -> String {
     server.signal("TERM");
-    assert!(server.wait_exit(LIMIT).success(), "{}", server.last_words());
+    assert!(server.wait_exit().success(), "{}", server.last_words());
     server.last_words()
 }

@@ -216,7 +216,7 @@ fn a_field_that_gets_a_ttl_meanwhile_fails_it() {
         ["SELECT 1", "HSETEX late EX 999 FIELDS 1 a 1"].map(str::to_owned).into_iter(),
     );
     assert!(stalled.finish().is_none());
-    wait_for("the key is logged", LIMIT, || node.stderr().contains("the hash \"late\""));
+    wait_for("the key is logged", || node.stderr().contains("the hash \"late\""));
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn slow_readers_cost_little_and_get_a_frozen_value() {
     let before = resident();
     let mut readers: Vec<Stalled> = (0..8).map(|_| Stalled::begin(&node)).collect();
     for reader in &readers {
-        wait_for("the list begins", LIMIT, || reader.stream.peek(&mut [0; 999]).unwrap() == 999);
+        wait_for("the list begins", || reader.stream.peek(&mut [0; 999]).unwrap() == 999);
     }
     assert!(resident() < before + (40 << 20), "from {before} to {}", resident());
     assert!(Folder::new().export(&node.addr, &[], 1).contains("8 exports are running"));
@@ -257,7 +257,7 @@ fn slow_readers_cost_little_and_get_a_frozen_value() {
     assert_eq!(redis.conn().cmd("LINDEX list -1").text(), "x".repeat(1000));
 
     assert!(conn.cmd("CLIENT KILL TYPE normal").int() >= 7);
-    wait_for("they end", LIMIT, || node.stderr().matches("export failed").count() == 7);
+    wait_for("they end", || node.stderr().matches("export failed").count() == 7);
     assert!(readers.into_iter().all(|reader| reader.finish().is_none()));
     Folder::new().export(&node.addr, &[], 0);
 }
@@ -283,7 +283,7 @@ fn only_a_complete_file_replaces_the_old_one() {
 
     nodes[1].freeze();
     let (mut export, _lines) = Server::launch(&mut folder.command(addr, &login));
-    wait_for("it begins to write", LIMIT, || folder.files() == 2);
+    wait_for("it begins to write", || folder.files() == 2);
     assert_eq!(export.terminate().code(), Some(143));
     nodes[1].kill();
     let said = folder.export(addr, &login, 1);
@@ -321,7 +321,7 @@ fn a_replica_is_refused_and_keeps_its_keys() {
     let mut conn = replica.conn();
     assert_eq!(conn.cmd("SET own x"), ok());
     assert_eq!(conn.cmd(&format!("REPLICAOF {} {}", node.host, node.port)), ok());
-    wait_for("PSYNC and SYNC are refused", LIMIT, || {
+    wait_for("PSYNC and SYNC are refused", || {
         std::fs::read_to_string(&log).unwrap().matches("Larder sends no changes").count() >= 2
     });
     assert!(conn.cmd("INFO replication").text().contains("master_link_status:down"));

@@ -13,7 +13,7 @@ mod own_links;
 
 use crate::commands::Cluster;
 use crate::tools::failed;
-use crate::util::{Conn, Server, Value, request, wait_for};
+use crate::util::{Conn, Server, Value, request, wait_for, wait_within};
 use std::time::{Duration, Instant};
 
 /// Maximum time for the cluster to notice a failure, on a busy machine.
@@ -86,7 +86,7 @@ fn assert_node_error(reply: &Value, addr: &str) {
 
 /// Waits until the node of a key is considered down.
 fn wait_down(conn: &mut Conn, key: &str) {
-    wait_for("the node counts as down", NOTICE, || {
+    wait_within("the node counts as down", NOTICE, || {
         conn.cmd(&format!("GET {key}")).text().starts_with("CLUSTERDOWN")
     });
 }
@@ -153,7 +153,7 @@ fn a_killed_node_takes_only_its_own_keys_along() {
     assert_eq!(conn.cmd("PING"), Value::Simple("PONG".into()));
 
     owned.restart(1);
-    wait_for("the node is back", NOTICE, || {
+    wait_for("the node is back", || {
         conn.cmd(&format!("SET {gone} again")) == Value::Simple("OK".into())
     });
     assert_eq!(conn.cmd(&format!("GET {gone}")).text(), "again");
@@ -225,7 +225,7 @@ fn every_node_killed_and_back() {
     for node in 0..3 {
         owned.restart(node);
     }
-    wait_for("all nodes are back", NOTICE, || conn.cmd("DBSIZE") == Value::Int(0));
+    wait_for("all nodes are back", || conn.cmd("DBSIZE") == Value::Int(0));
     for key in owned.keys.iter().flatten() {
         assert_eq!(conn.cmd(&format!("SET {key} x")), Value::Simple("OK".into()));
     }
@@ -351,7 +351,7 @@ fn subscribers_of_a_dead_node_are_closed() {
         "{refused:?}"
     );
     owned.restart(0);
-    wait_for("it can be subscribed again", NOTICE, || {
+    wait_for("it can be subscribed again", || {
         matches!(owned.conn().cmd(&format!("SUBSCRIBE {}", channels[0])), Value::Array(_))
     });
 }

@@ -2,7 +2,7 @@
 //! Redis: random ones, those that depend on the time or on the layout, and newer ones.
 
 use crate::util::{Conn, Server, Value, wait_for};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// `#` is 0 or 1, `%` a number below 300, and `@` a time in the future.
 const COMMANDS: &[&str] = &[
@@ -103,7 +103,7 @@ fn what_blocked_clients_pop_is_copied() {
     mirror(&mut conn, 1000, &[]);
     blocked.send("BLMOVE source target LEFT LEFT 0");
     let is_blocked = || conn.cmd("INFO clients").text().contains("blocked_clients:1");
-    wait_for("a blocked client", Duration::from_secs(20), is_blocked);
+    wait_for("a blocked client", is_blocked);
     conn.cmd("RPUSH source b c");
     blocked.read();
     assert_eq!(conn.cmd("LLEN target"), Value::Int(2));

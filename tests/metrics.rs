@@ -224,18 +224,18 @@ fn nodes_that_are_down_or_frozen() {
         page.sample(&format!("larder_node_up{{node=\"{}\"}}", node.addr)).unwrap() == 1.0
     };
     let [mut one, mut two] = nodes;
-    wait_for("both are up", Duration::from_secs(5), || up(&one) && up(&two));
+    wait_for("both are up", || up(&one) && up(&two));
     one.freeze();
     let began = Instant::now();
     assert!(!up(&one), "a node that does not answer is not up");
     assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
     one.thaw();
-    wait_for("it is up again", Duration::from_secs(5), || up(&one));
+    wait_for("it is up again", || up(&one));
     one.kill();
-    wait_for("one is down", Duration::from_secs(5), || !up(&one) && up(&two));
+    wait_for("one is down", || !up(&one) && up(&two));
     assert_eq!(get(addr, "/healthz").status, 200, "the other one serves");
     two.kill();
-    wait_for("none is healthy", Duration::from_secs(5), || get(addr, "/healthz").status == 503);
+    wait_for("none is healthy", || get(addr, "/healthz").status == 503);
     let page = get(addr, "/metrics");
     assert_eq!(page.status, 200);
     assert!(page.sample("larder_uptime_seconds").is_some(), "{}", page.body);
@@ -248,7 +248,7 @@ fn nodes_that_are_not_larders() {
     let args = [&ON, &["--workers", "1"][..]].concat();
     let coordinator = Server::coordinator(&[&redis], &args);
     let addr = &addrs(&coordinator)[0];
-    wait_for("it is up", Duration::from_secs(5), || get(addr, "/healthz").status == 200);
+    wait_for("it is up", || get(addr, "/healthz").status == 200);
     let mut conn = redis.conn();
     let mut errors = || {
         let info = conn.cmd("INFO stats").text();
@@ -277,7 +277,6 @@ fn a_long_script_holds_up_no_health_check() {
     conn.send("EVAL \"while true do end\" 0");
     wait_for(
         "the script runs",
-        Duration::from_secs(10),
         || matches!(other.cmd("GET k"), Value::Error(text) if text.starts_with("BUSY")),
     );
     let mut scrape = TcpStream::connect(addr).unwrap();

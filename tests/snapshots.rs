@@ -58,7 +58,7 @@ impl Directory {
 /// Returns the log of a command that must end with this code.
 fn log_of(args: &[&str], code: i32) -> String {
     let (mut server, _lines) = Server::launch(&mut larder(args));
-    assert_eq!(server.wait_exit(LIMIT).code(), Some(code), "{}", server.last_words());
+    assert_eq!(server.wait_exit().code(), Some(code), "{}", server.last_words());
     server.last_words()
 }
 
@@ -79,7 +79,7 @@ fn has(text: &str, words: &[&str]) {
 /// Stops a server, and returns its log.
 fn stop(mut server: Server) -> String {
     server.signal("TERM");
-    assert!(server.wait_exit(LIMIT).success(), "{}", server.last_words());
+    assert!(server.wait_exit().success(), "{}", server.last_words());
     server.last_words()
 }
 
@@ -89,7 +89,7 @@ fn info(conn: &mut Conn, name: &str) -> String {
 }
 
 fn await_info(conn: &mut Conn, name: &str, value: &str) {
-    wait_for(&format!("{name}:{value}"), LIMIT, || info(conn, name) == value);
+    wait_for(&format!("{name}:{value}"), || info(conn, name) == value);
 }
 
 /// Sets `key:0` and so on, a multiple of 100 keys.

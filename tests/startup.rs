@@ -145,7 +145,7 @@ fn an_empty_variable_is_not_set() {
     // The server would have no password.
     let mut command = larder(&["node", "127.0.0.1:0"]);
     let (mut server, _) = Server::launch(command.env("LARDER_REQUIREPASS_FILE", ""));
-    assert!(!server.wait_exit(Duration::from_secs(10)).success());
+    assert!(!server.wait_exit().success());
 }
 
 /// Monitoring distinguishes a server that cannot be reached (1) from a command line that is wrong (2).
@@ -325,7 +325,7 @@ fn an_unreachable_node_is_no_obstacle() {
     let began = Instant::now();
     let coordinator = Server::spawn(&["coordinator", "127.0.0.1:0", &addr]);
     assert!(began.elapsed() < Duration::from_secs(10));
-    wait_for("a warning that names the node", Duration::from_secs(5), || {
+    wait_for("a warning that names the node", || {
         let logged = coordinator.stderr();
         logged.lines().any(|line| line.contains(&addr) && line.contains("WARN"))
     });
@@ -355,7 +355,7 @@ fn log_levels_and_formats() {
     cli(&json, &["ping"]);
     let unanswered = run(&mut redis_cli(&json, &["mget", "a", "b", "c", "d"]), b"");
     assert!(unanswered.out.contains("CLUSTERDOWN"), "{unanswered:?}");
-    wait_for("something logged", Duration::from_secs(5), || json.stderr().contains(&dead));
+    wait_for("something logged", || json.stderr().contains(&dead));
     assert_eq!(json.terminate().code(), Some(0));
     let check = "import json, sys\nfor line in sys.stdin:\n  entry = json.loads(line)\n  assert 'level' in entry, entry";
     let mut python = std::process::Command::new(crate::tools::interpreter());

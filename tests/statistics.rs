@@ -199,7 +199,7 @@ fn after_a_node_was_lost() {
     assert!(held["keys"].as_u64().unwrap() > 50);
     lost.kill();
     let up = |report: &Json| named(report, "/nodes", "addr", &addr)["up"] == true;
-    wait_for("the loss shows", Duration::from_secs(10), || !up(&report(&mut conn)));
+    wait_for("the loss shows", || !up(&report(&mut conn)));
     let without = report(&mut conn);
     for field in ["keys", "hits", "misses"] {
         let rest =
@@ -209,7 +209,7 @@ fn after_a_node_was_lost() {
     // Only the coordinator knows what clients have requested.
     assert_eq!(named(&without, "/commands", "name", "get")["calls"], 400);
     let _again = Server::spawn(&["node", &addr]);
-    wait_for("it is back", Duration::from_secs(10), || up(&report(&mut conn)));
+    wait_for("it is back", || up(&report(&mut conn)));
     let back = report(&mut conn);
     assert_eq!(number(&back, "/cache/keys"), number(&without, "/cache/keys"));
     assert_eq!(named(&back, "/nodes", "addr", &addr)["cache"]["keys"], 0);

@@ -128,7 +128,7 @@ impl Site {
 }
 
 fn await_log(server: &Server, text: &str) {
-    wait_for(text, LIMIT, || server.stderr().contains(text));
+    wait_for(text, || server.stderr().contains(text));
 }
 
 #[track_caller]

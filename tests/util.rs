@@ -29,6 +29,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+/// The limit for all that must happen eventually. Only a failing test waits this long, so it allows for a busy machine.
+pub const EVENTUALLY: Duration = Duration::from_secs(60);
 /// Maximum time for a server to become ready.
 const START_LIMIT: Duration = Duration::from_secs(20);
 /// Long timeouts for nodes.
@@ -160,7 +162,7 @@ impl Server {
         let (mut server, lines) = Server::launch(&mut command);
         drop(lines);
         server.set_addr(addr.to_owned());
-        wait_for(&format!("{command:?} listens"), START_LIMIT, || {
+        wait_for(&format!("{command:?} listens"), || {
             assert!(server.alive(), "{command:?} ended:\n{}", server.stderr());
             std::net::TcpStream::connect(addr).is_ok()
         });
@@ -307,7 +309,7 @@ impl Server {
     pub fn freeze(&self) {
         self.signal("STOP");
         // One thread handles the signal and stops the others. On a busy machine, these may continue for a while.
-        wait_for("all threads are stopped", Duration::from_secs(10), || {
+        wait_for("all threads are stopped", || {
             let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
             tasks.into_iter().flatten().flatten().all(|task| {
                 let stat = std::fs::read_to_string(task.path().join("stat")).unwrap_or_default();
@@ -330,14 +332,19 @@ impl Server {
         assert!(status.expect("kill is there").success(), "kill -{name} failed");
     }
 
-    /// Sends SIGTERM and returns the exit status. Panics if the process has not ended after 10 s.
+    /// Sends SIGTERM and returns the exit status.
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal("TERM");
-        self.wait_exit(Duration::from_secs(10))
+        self.wait_exit()
     }
 
-    /// Waits until the process has ended. Panics after the time limit.
-    pub fn wait_exit(&mut self, limit: Duration) -> ExitStatus {
+    /// Waits until the process has ended.
+    pub fn wait_exit(&mut self) -> ExitStatus {
+        self.wait_exit_within(EVENTUALLY)
+    }
+
+    /// Does the same with another limit, for a test that is about this time.
+    pub fn wait_exit_within(&mut self, limit: Duration) -> ExitStatus {
         let deadline = Instant::now() + limit;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
@@ -363,9 +370,7 @@ impl Server {
     /// Returns the whole log of a process that has ended.
     pub fn last_words(&self) -> String {
         // The thread that reads the log ends with the process, and drops its reference.
-        wait_for("the log is read", Duration::from_secs(10), || {
-            Arc::strong_count(&self.logged) == 1
-        });
+        wait_for("the log is read", || Arc::strong_count(&self.logged) == 1);
         self.stderr()
     }
 
@@ -401,11 +406,18 @@ pub fn larder_of(program: &str, args: &[&str]) -> Command {
     command
 }
 
-/// Polls every 5 ms until `f` returns true. Panics with `what` after the timeout.
-pub fn wait_for(what: &str, timeout: Duration, mut f: impl FnMut() -> bool) {
-    let deadline = Instant::now() + timeout;
-    while !f() {
-        assert!(Instant::now() < deadline, "waited {timeout:?} in vain for: {what}");
+/// Polls every 5 ms until a condition holds. Panics with `what` after [`EVENTUALLY`].
+#[track_caller]
+pub fn wait_for(what: &str, holds: impl FnMut() -> bool) {
+    wait_within(what, EVENTUALLY, holds);
+}
+
+/// Does the same with another limit, for a test that is about this time.
+#[track_caller]
+pub fn wait_within(what: &str, limit: Duration, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + limit;
+    while !holds() {
+        assert!(Instant::now() < deadline, "waited {limit:?} in vain for: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -137,9 +137,7 @@ fn use_while_moving(addr: &str, users: &[(User, &str)]) {
     assert!(moved > ROUNDS as u64, "{moved}");
     drop(idle);
     // No connection may be counted twice, or remain counted after its end.
-    wait_for("the others are gone", Duration::from_secs(10), || {
-        mover.cmd("CLIENT LIST").text().lines().count() == 1
-    });
+    wait_for("the others are gone", || mover.cmd("CLIENT LIST").text().lines().count() == 1);
 }
 
 #[test]
@@ -190,7 +188,7 @@ fn everybody_is_told_of_a_script_that_takes_long() {
         for conn in &mut others {
             // Until the script has begun, the reply is a normal one.
             let is_busy = || conn.cmd("GET a") == Value::Error(BUSY.to_owned());
-            scope.spawn(|| wait_for("it is told", Duration::from_secs(20), is_busy));
+            scope.spawn(|| wait_for("it is told", is_busy));
         }
     });
     assert_eq!(others[0].cmd("SCRIPT KILL"), Value::Simple("OK".to_owned()));
@@ -217,9 +215,7 @@ fn connections_gather_on_no_fewer_workers_than_the_minimum() {
     }
     // The server without a minimum shows how long it takes to drop workers.
     for workers in [3, 2, 1] {
-        wait_for("a worker is dropped", Duration::from_secs(20), || {
-            info(&mut free, "workers_in_use") <= workers
-        });
+        wait_for("a worker is dropped", || info(&mut free, "workers_in_use") <= workers);
     }
     assert_eq!(info(&mut bound, "workers_in_use"), 3);
 }
@@ -261,9 +257,7 @@ fn who_waits_for_a_key_may_leave_or_move() {
         assert_eq!(waits.read().items()[1].text(), element);
         // The client only sends blocking requests, so its connection moves between two of them.
         waits.send("BLPOP queue 0");
-        wait_for("it moves", Duration::from_secs(10), || {
-            info(&mut conn, "connections_moved") > moved
-        });
+        wait_for("it moves", || info(&mut conn, "connections_moved") > moved);
         blocked(&mut conn, 1);
     }
 }
@@ -271,7 +265,7 @@ fn who_waits_for_a_key_may_leave_or_move() {
 /// Waits until this number of clients is blocked.
 fn blocked(conn: &mut Conn, count: usize) {
     let line = format!("blocked_clients:{count}\r\n");
-    wait_for(&line, Duration::from_secs(10), || conn.cmd("INFO clients").text().contains(&line));
+    wait_for(&line, || conn.cmd("INFO clients").text().contains(&line));
 }
 
 /// Previously, the server waited for clients that were held by the pause.

@@ -125,7 +125,7 @@ fn a_node_that_is_down() {
     let (mut first, second) = (Server::node(&[]), Server::node(&[]));
     let coordinator = Server::coordinator(&[&first, &second], &[]);
     first.kill();
-    wait_for("the node is known to be down", Duration::from_secs(5), || {
+    wait_for("the node is known to be down", || {
         row(&shown(&[&coordinator.addr]), &first.addr)[0] == "DOWN"
     });
     let page = shown(&[&coordinator.addr]);
@@ -246,7 +246,7 @@ fn a_server_that_goes_while_it_is_watched() {
         .spawn()
         .unwrap();
     let mut conn = node.conn();
-    wait_for("it is watched", Duration::from_secs(10), || {
+    wait_for("it is watched", || {
         let stats = conn.cmd("INFO commandstats").text();
         stats.contains("cmdstat_larder|stats:") && !stats.contains("cmdstat_larder|stats:calls=1,")
     });
@@ -329,7 +329,7 @@ fn a_restart_is_outlived() {
         terminal::dialogue(&watch, &steps)
     });
     let mut conn = node.conn();
-    wait_for("it is watched", Duration::from_secs(10), || {
+    wait_for("it is watched", || {
         conn.cmd("INFO commandstats").text().contains("cmdstat_larder|stats")
     });
     node.kill();

@@ -58,7 +58,7 @@ impl Holder {
         conn.send(&format!(
             "EVAL \"{script} redis.call('GET', '{last}') {wait}\" 2 {first} {second}"
         ));
-        wait_for("the last key is locked", Duration::from_secs(30), || {
+        wait_for("the last key is locked", || {
             let mut probe = Conn::tcp(&up.nodes[1]);
             probe.send(&format!("GET {last}"));
             probe.try_read(Duration::from_secs(1)).is_none()

@@ -164,7 +164,7 @@ fn lose_a_message([one, other]: [&Server; 2], node: &Server) {
     assert_eq!(admin.cmd("CONFIG SET busy-reply-threshold 10"), ok());
     let mut busy = node.conn();
     busy.send_raw(b"EVAL 'while true do end' 0\r\n");
-    wait_for("the node is busy", AGREE, || matches!(admin.cmd("PING"), Value::Error(_)));
+    wait_for("the node is busy", || matches!(admin.cmd("PING"), Value::Error(_)));
     publish();
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(admin.cmd("SCRIPT KILL"), ok());
@@ -289,7 +289,7 @@ impl Listener {
 
     fn connect(command: &str, channel: &str, addr: &str) -> Conn {
         let mut found = None;
-        wait_for("it can subscribe", AGREE, || {
+        wait_for("it can subscribe", || {
             let Some(mut conn) = Conn::try_tcp(addr) else { return false };
             conn.send(&format!("{command} {channel}"));
             match conn.try_read(AGREE) {
@@ -334,9 +334,7 @@ fn publish_until_settled(
         for [listener, ..] in &*listeners {
             for command in ["PUBLISH", "SPUBLISH"] {
                 let line = format!("{command} {} {message}", listener.channel);
-                wait_for("it is published", AGREE, || {
-                    matches!(publisher.cmd(&line), Value::Int(_))
-                });
+                wait_for("it is published", || matches!(publisher.cmd(&line), Value::Int(_)));
             }
         }
         for kinds in &mut *listeners {
@@ -412,7 +410,7 @@ fn subscribers_stay_while_the_authority_is_away() {
     node.wait_logged(&["nothing has been served since"]);
     cluster.authority().server.thaw();
     let (mut publisher, mut reply) = (node.server.conn(), Value::Int(0));
-    wait_for("the node serves again", AGREE, || {
+    wait_for("the node serves again", || {
         reply = publisher.cmd("PUBLISH news back");
         matches!(reply, Value::Int(_))
     });
@@ -447,6 +445,6 @@ fn subscribers_of_keyspace_notifications_are_closed_when_slots_move() {
     );
     assert_eq!(cluster.nodes[0].server.conn().cmd("CONFIG SET maxmemory 300mb"), ok());
     for mut subscriber in subscribers {
-        wait_for("the subscriber is closed", AGREE, || subscriber.closed());
+        wait_for("the subscriber is closed", || subscriber.closed());
     }
 }

@@ -1,6 +1,6 @@
 //! Clients with support for Redis Cluster connect to the nodes directly, and are redirected to the right one.
 
-use super::harness::{AGREE, Cluster};
+use super::harness::Cluster;
 use crate::tools::{cli, interpreter, redis_cli, run};
 use crate::util::{Server, Value, wait_for};
 use redis::Commands;
@@ -212,7 +212,7 @@ fn redis_py_for_clusters() {
     cluster.wait_settled(4);
     let mut conn = cluster.nodes[0].server.conn();
     let new = cluster.nodes[3].server.addr.clone();
-    wait_for("a slot of the new node", AGREE, || {
+    wait_for("a slot of the new node", || {
         (0..50).any(|number| conn.cmd(&format!("SET k:{number} v")).text().ends_with(&new))
     });
 }

@@ -1,8 +1,7 @@
 //! Keys and fields keep their time to live when they move between nodes whose wall clocks differ.
 
-use super::harness::{AGREE, Cluster, cluster_status};
+use super::harness::{Cluster, cluster_status};
 use super::large_keys::{repeat_during, run};
-use super::moving::LEAVE;
 use crate::util::{Conn, Server, Value, free_addr, larder, wait_for};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -123,12 +122,12 @@ fn join_and_leave(ahead: f64) {
     for prefix in ["string", "small", "large"] {
         assert!(!node.conn().cmd(&format!("KEYS {prefix}:*")).items().is_empty(), "{prefix}");
     }
-    wait_for("a warning if and only if clocks differ", AGREE, || {
+    wait_for("a warning if and only if clocks differ", || {
         cluster_status(&cluster.authority().server.addr).1.contains("clock") != is_exact
     });
     survive(&mut conn, &mut all, is_exact, || {
         node.signal("TERM");
-        assert!(node.wait_exit(LEAVE).success(), "{}", node.stderr());
+        assert!(node.wait_exit().success(), "{}", node.stderr());
         cluster.wait_settled(1);
     });
 }

@@ -1,6 +1,6 @@
 //! Two clusters that have the same key by mistake. They must not disturb each other, whatever connects them.
 
-use super::harness::{AGREE, Cluster, Member, cluster_status, shares};
+use super::harness::{Cluster, Member, cluster_status, shares};
 use crate::util::{Conn, Value, wait_for};
 use std::time::{Duration, Instant};
 
@@ -66,7 +66,7 @@ fn a_node_changes_from_one_to_the_other() {
     // The node hands over its keys. Its directory names the coordinator of the first cluster.
     let mut node = cluster.nodes.pop().unwrap();
     node.server.signal("TERM");
-    assert!(node.server.wait_exit(AGREE).success(), "{}", node.server.stderr());
+    assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
     node.restart_to_join(&other.authority.control);
     other.authority.wait_settled(2);
     cluster.wait_settled(1);
@@ -75,7 +75,7 @@ fn a_node_changes_from_one_to_the_other() {
     assert_eq!(members(&other.authority), ids(&[&other.authority, &other.node, &node]));
     // It may also return.
     node.server.signal("TERM");
-    assert!(node.server.wait_exit(AGREE).success(), "{}", node.server.stderr());
+    assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
     node.restart_to_join(&cluster.authority().control);
     cluster.wait_settled(2);
     other.authority.wait_settled(1);
@@ -91,7 +91,7 @@ fn a_node_that_names_both_joins_one() {
         shares(&coordinator.overview()).iter().any(|(id, slots)| *id == node.id && *slots > 0)
     };
     let has = || [cluster.authority(), &other.authority].map(has_it);
-    wait_for("the node has slots", AGREE, || has() != [false, false]);
+    wait_for("the node has slots", || has() != [false, false]);
     check_keys(&cluster, &other, &keys);
     assert_ne!(has(), [true, true]);
 }
@@ -106,15 +106,13 @@ fn a_coordinator_with_a_slot_table_stays_in_its_cluster_and_says_so() {
     other.authority.wait_logged(&["WARN", "a member of another cluster", control]);
     let said =
         format!("The member at {control} belongs to another cluster, which has the same key");
-    wait_for("the status command reports it", AGREE, || {
+    wait_for("the status command reports it", || {
         cluster_status(&other.authority.server.addr).1.contains(&said)
     });
     cluster.authority().wait_logged(&["WARN", "a member of another cluster"]);
     // The node's last lease ends before the authority may grant another one.
-    wait_for("it grants leases", AGREE, || {
-        other.authority.overview()["status"]["starts_in_ms"] == 0
-    });
+    wait_for("it grants leases", || other.authority.overview()["status"]["starts_in_ms"] == 0);
     let mut conn = other.authority.server.conn();
-    wait_for("it serves again", AGREE, || conn.cmd(&format!("GET {}", keys[0])).text() == "other");
+    wait_for("it serves again", || conn.cmd(&format!("GET {}", keys[0])).text() == "other");
     check_keys(&cluster, &other, &keys);
 }

@@ -1,7 +1,7 @@
 //! Several coordinators, one of which is the authority: what each of them serves, and what happens if one fails.
 
-use super::harness::{AGREE, Cluster, cluster_command, cluster_status, overview, shares};
-use crate::util::{Conn, Value, wait_for};
+use super::harness::{Cluster, cluster_command, cluster_status, overview, shares};
+use crate::util::{Conn, Value, wait_for, wait_within};
 use std::time::Duration;
 
 /// 5 times the duration of a lease.
@@ -14,7 +14,7 @@ fn is_down(reply: &Value) -> bool {
 /// Waits until this server serves none of these keys.
 #[track_caller]
 fn wait_down(conn: &mut Conn, keys: &[String], limit: Duration) {
-    wait_for("nothing is served", limit, || {
+    wait_within("nothing is served", limit, || {
         keys.iter().all(|key| is_down(&conn.cmd(&format!("GET {key}"))))
     });
 }
@@ -110,11 +110,11 @@ fn a_table_of_yesterday_is_refused() {
     let why = format!("a slot table of epoch {newest}");
     cluster.authority().wait_logged(&["ERROR", &why, "--data-dir"]);
     let mut conn = cluster.conn();
-    wait_for("the status says why", AGREE, || {
+    wait_for("the status says why", || {
         overview(&mut conn)["status"]["refused"].as_str().is_some_and(|text| text.contains(&why))
     });
     let mut page = String::new();
-    wait_for("the first line says so", LEASE, || {
+    wait_for("the first line says so", || {
         let code;
         (code, page) = cluster_status(&cluster.authority().server.addr);
         // The nodes serve until their leases end. If a node returns before that, the page says since when nothing has
@@ -124,10 +124,10 @@ fn a_table_of_yesterday_is_refused() {
     assert!(page.replace('\n', " ").contains("that this coordinator never decided on"), "{page}");
     for coordinator in &cluster.coordinators {
         let mut conn = coordinator.server.conn();
-        wait_for("nothing is served", LEASE, || is_down(&conn.cmd("GET k")));
+        wait_within("nothing is served", LEASE, || is_down(&conn.cmd("GET k")));
     }
     let down = |node: &super::Member| is_down(&node.server.conn().cmd("GET k"));
-    wait_for("no node serves", LEASE, || cluster.nodes.iter().all(down));
+    wait_within("no node serves", LEASE, || cluster.nodes.iter().all(down));
 
     // With the right table, as the message recommends, the cluster works again.
     cluster.coordinators[0].server.kill();
@@ -145,7 +145,7 @@ fn two_that_decide_are_one_too_many() {
     let second = cluster.home.coordinator(&[&join], &["--authority"]);
     second.wait_logged(&["ERROR"]);
     assert!(is_down(&second.server.conn().cmd("GET k")));
-    wait_for("its status says so", AGREE, || second.overview()["status"]["refused"].is_string());
+    wait_for("its status says so", || second.overview()["status"]["refused"].is_string());
     // The first one continues unaffected.
     let mut conn = cluster.conn();
     for key in &keys {

@@ -130,7 +130,7 @@ impl Cuts {
             self.at(coordinator.side, || wait_settled(server, 3));
             if self.is_group {
                 let voters = || voters_in(&overview(&mut server.conn())).len();
-                self.at(coordinator.side, || wait_for("three vote", AGREE, || voters() == 3));
+                self.at(coordinator.side, || wait_for("three vote", || voters() == 3));
             }
         }
     }
@@ -272,7 +272,7 @@ impl Cuts {
         if fault == Fault::Freeze {
             server.thaw();
         } else {
-            server.wait_exit(2 * AGREE);
+            server.wait_exit();
             let log = server.last_words();
             self.losses.read_log(&server.addr, &log);
             if fault == Fault::Wipe {

@@ -1,8 +1,6 @@
 //! An authority that cannot write its slot table reports this once, and recovers automatically.
 
-use crate::cluster::harness::{
-    AGREE, Cluster, Home, Member, cluster_command, is_settled, overview,
-};
+use crate::cluster::harness::{Cluster, Home, Member, cluster_command, is_settled, overview};
 use crate::util::{Server, Value, http, larder, wait_for};
 use std::path::PathBuf;
 use std::process::Command;
@@ -36,7 +34,7 @@ fn cluster() -> Cluster {
 #[track_caller]
 fn assert_told(authority: &Server, error: &str) {
     let mut conn = authority.conn();
-    wait_for("the status says why", AGREE, || {
+    wait_for("the status says why", || {
         overview(&mut conn)["status"]["unwritable"]
             .as_str()
             .is_some_and(|text| text.contains(error))
@@ -58,7 +56,7 @@ fn assert_told(authority: &Server, error: &str) {
 #[track_caller]
 fn assert_over(authority: &Server) {
     let mut conn = authority.conn();
-    wait_for("the status says nothing of it", AGREE, || {
+    wait_for("the status says nothing of it", || {
         overview(&mut conn)["status"]["unwritable"].is_null()
     });
     let metrics = metrics_addr(authority);
@@ -123,7 +121,7 @@ fn a_full_disk_is_waited_for() {
     let filler = member.fill_disk();
     let node = home.node(&[&member.control], &[]);
     let authority = &member.server;
-    wait_for("it says that the disk is full", AGREE, || {
+    wait_for("it says that the disk is full", || {
         !lines(&authority.stderr(), &["ERROR", "No space left on device"]).is_empty()
     });
     std::thread::sleep(WHILE);

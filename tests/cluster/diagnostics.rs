@@ -1,8 +1,8 @@
 //! The first steps with a cluster: joining and leaving report what is wrong, and when they are complete.
 
-use crate::cluster::harness::{AGREE, Cluster, Home, cluster_command};
+use crate::cluster::harness::{Cluster, Home, cluster_command};
 use crate::tools::run;
-use crate::util::{Server, free_addr, larder, wait_for};
+use crate::util::{Server, free_addr, larder, wait_for, wait_within};
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -10,13 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// 3 times the maximum time until a member reports what is wrong.
-const SAID: Duration = Duration::from_secs(3 * 3);
-
 /// Waits for a warning with these words, and checks that no line blames the key.
 #[track_caller]
 fn warns(server: &Server, words: &[&str]) {
-    wait_for(&format!("a line with {words:?}"), SAID, || {
+    wait_for(&format!("a line with {words:?}"), || {
         server.stderr().lines().any(|line| words.iter().all(|word| line.contains(word)))
     });
     let logged = server.stderr();
@@ -117,7 +114,7 @@ fn leave_waits_until_the_node_is_gone() {
     assert!(said.contains("Done"), "{said}");
     assert!(said.lines().any(|line| line.ends_with("slots left")), "{said}");
     let (mut server, id) = (leaving.server, leaving.id);
-    server.wait_exit(AGREE);
+    server.wait_exit();
     cluster.wait_settled(1);
 
     // The last node only leaves with --force.
@@ -130,7 +127,7 @@ fn leave_waits_until_the_node_is_gone() {
     let said = refused(&["cluster", "leave", "no-such-node", &addr]);
     assert!(said.contains("no node of the cluster"), "{said}");
     cluster_command(&["leave", &last, &addr, "--force", "--no-wait"]);
-    cluster.nodes[0].server.wait_exit(AGREE);
+    cluster.nodes[0].server.wait_exit();
 
     let authority = cluster.authority();
     for words in [
@@ -173,7 +170,7 @@ fn a_vanished_member_is_not_dialled_for_ever() {
     // Coordinators look each other up about every five seconds.
     let quiet = Duration::from_secs(16);
     let (mut before, mut since) = (count.load(Relaxed), Instant::now());
-    wait_for("nobody dials it any more", 4 * quiet, || {
+    wait_within("nobody dials it any more", 4 * quiet, || {
         let now = count.load(Relaxed);
         if now != before {
             (before, since) = (now, Instant::now());
@@ -268,7 +265,7 @@ fn the_authority_logs_coordinators_that_leave_and_that_are_gone() {
         assert!(log.lines().any(|line| line.contains(words) && line.contains(id)), "{log}");
     }
     // A member that has left regularly is no longer shown. On a slow machine it has become a voter, and remains one.
-    wait_for("the coordinator that has left is not shown", AGREE, || {
+    wait_for("the coordinator that has left is not shown", || {
         !cluster.authority().overview()["status"]["members"].to_string().contains(&leaving.id)
     });
 }

@@ -42,7 +42,7 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     cluster.add_node();
     // These may still fit into the last block of its log, so it gets more to write.
     let (leader, mut length) = (&cluster.coordinators[2].server, 1000);
-    wait_for("its log needs another block", Duration::from_secs(30), || {
+    wait_for("its log needs another block", || {
         length += 1;
         let mut conn = leader.conn();
         conn.send(&format!("CONFIG SET slowlog-max-len {length}"));
@@ -93,7 +93,7 @@ fn slow_disks_stop_only_changes() {
     cluster.nodes[restarted].server.kill();
     cluster.nodes[restarted].restart();
     let (mut conn, standby) = (cluster.conn(), cluster.nodes[restarted].server.addr.clone());
-    wait_for("the standby is in sync again", Duration::from_secs(60), || {
+    wait_for("the standby is in sync again", || {
         assert_eq!(
             conn.cmd(&format!("APPEND {key} \"\"")).int() as usize,
             key.len() - "small:".len()

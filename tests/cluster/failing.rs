@@ -3,7 +3,7 @@
 use super::harness::Cluster;
 use super::load::Stop;
 use crate::tools::failed;
-use crate::util::{Conn, Value, request, wait_for};
+use crate::util::{Conn, Value, request, wait_within};
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -48,7 +48,7 @@ impl Watch {
 #[track_caller]
 fn served_again(conn: &mut Conn, keys: &[String], limit: Duration) -> Duration {
     let began = Instant::now();
-    wait_for("the lost slots are served again", limit, || {
+    wait_within("the lost slots are served again", limit, || {
         keys.iter().all(|key| conn.cmd(&format!("SET {key} new")) == Value::Simple("OK".into()))
     });
     began.elapsed()
@@ -68,7 +68,7 @@ fn a_crashed_node_is_replaced() {
     cluster.nodes[0].server.kill();
     // Every coordinator replies with an error immediately, instead of waiting.
     for conn in &mut conns {
-        wait_for("the node counts as down", NOTICED, || {
+        wait_within("the node counts as down", NOTICED, || {
             let reply = conn.cmd(&format!("GET {}", keys[0][0]));
             reply == Value::Error("CLUSTERDOWN Hash slot not served".into())
         });
@@ -192,7 +192,7 @@ fn all_nodes_crash_and_others_take_over() {
         node.server.kill();
     }
     let mut conn = cluster.conn();
-    wait_for("nothing is served", NOTICED, || {
+    wait_within("nothing is served", NOTICED, || {
         conn.cmd("GET k").text() == "CLUSTERDOWN Hash slot not served"
     });
     assert_eq!(conn.cmd("PING"), Value::Simple("PONG".into()));

@@ -22,8 +22,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const AFTERWARDS: Duration = Duration::from_secs(3);
 /// Maximum time for a cluster to recover from many faults, on a busy machine.
 const SETTLE: Duration = AGREE.saturating_mul(3);
-/// Maximum time for a member to leave, on a busy machine.
-const LEAVE: Duration = Duration::from_secs(30);
 /// Minimum and maximum number of nodes.
 const NODES: std::ops::RangeInclusive<usize> = 2..=5;
 /// Maximum number of coordinators, if they may join and leave.
@@ -235,7 +233,7 @@ impl Faults {
                 Repair::Thaw => patient.member.server.thaw(),
                 Repair::Restart if !all && patient.member.server.alive() => continue,
                 Repair::Restart | Repair::Rejoin => {
-                    patient.member.server.wait_exit(AGREE);
+                    patient.member.server.wait_exit();
                     self.losses
                         .read_log(&patient.member.server.addr, &patient.member.server.last_words());
                     if repair == Repair::Rejoin {
@@ -272,7 +270,7 @@ impl Faults {
             let is_leaving = matches!(node.repair, Some((Repair::Reap, _)));
             if is_leaving && all {
                 // Other faults may cost it keys. The history says whether they excuse that.
-                let has_left = node.member.server.wait_exit(LEAVE).success();
+                let has_left = node.member.server.wait_exit().success();
                 let log = node.member.server.last_words();
                 assert_eq!(has_left, !log.contains("but keys were lost"), "{log}");
             }
@@ -299,7 +297,7 @@ impl Faults {
         let Some(number) = self.coordinators.iter().position(is_due) else { return };
         let server = &mut self.coordinators[number].member.server;
         if all {
-            assert!(server.wait_exit(LEAVE).success(), "{}", server.stderr());
+            assert!(server.wait_exit().success(), "{}", server.stderr());
         }
         let has_ended = !server.alive();
         let mut others = self.coordinators.iter().filter(|one| one.repair.is_none());

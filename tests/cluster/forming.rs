@@ -1,6 +1,6 @@
 //! How a cluster forms: whom members may join, in which order they start, and what users see meanwhile.
 
-use super::harness::{AGREE, Cluster, Home, cluster_command, overview, shares};
+use super::harness::{Cluster, Home, cluster_command, overview, shares};
 use crate::util::{Server, Value, free_addr, wait_for};
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ fn three_nodes_and_a_coordinator() {
 
     // The authority shows all members, including itself. Their heartbeats say which table each of them uses.
     let mut conn = cluster.conn();
-    wait_for("all go by the newest table", AGREE, || {
+    wait_for("all go by the newest table", || {
         let told = overview(&mut conn);
         let members = told["status"]["members"].as_array().unwrap();
         members.iter().all(|member| member["epoch"] == told["epoch"])
@@ -90,7 +90,7 @@ fn the_first_member_may_be_a_node() {
     let second = home.node(&[&first.control], &[]);
     let authority = home.coordinator(&[&second.control], &["--authority"]);
     authority.wait_settled(2);
-    wait_for("the node serves", AGREE, || {
+    wait_for("the node serves", || {
         let reply = conn.cmd("GET k");
         reply == Value::Null || reply.text().starts_with("MOVED")
     });
@@ -116,7 +116,7 @@ fn a_member_waits_for_those_it_is_to_join() {
         &data,
     ]);
     let mut conn = authority.conn();
-    wait_for("both nodes have slots", AGREE, || shares(&overview(&mut conn)).len() == 2);
+    wait_for("both nodes have slots", || shares(&overview(&mut conn)).len() == 2);
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn up_forms_a_cluster_that_others_can_join() {
     let line = up.stdout.iter().find(|line| line.starts_with("member ")).unwrap();
     let control = line.split_whitespace().nth(1).unwrap();
     let joined = home.node(&[control], &[]);
-    wait_for("a third node has slots", AGREE, || {
+    wait_for("a third node has slots", || {
         shares(&overview(&mut conn)).iter().any(|(id, slots)| *id == joined.id && *slots > 0)
     });
     // This is also the default. Nobody else can join, as the key is not known to anybody.
@@ -162,7 +162,7 @@ fn shares_follow_capacity() {
     let large = home.node(join, &["--maxmemory", "300mb"]);
     let mut conn = authority.server.conn();
     let mut wait_for_shares = |what: &str, wanted: (_, _)| {
-        wait_for(what, AGREE, || {
+        wait_for(what, || {
             let shares = shares(&overview(&mut conn));
             let of =
                 |id: &str| shares.iter().find(|(other, _)| other == id).map_or(0, |(_, is)| *is);

@@ -1,7 +1,7 @@
 //! Coordinators with the same `--join` found one cluster, and never a second one.
 
 use super::group::wait_voters;
-use super::harness::{AGREE, Cluster, Home, Member, cluster_status};
+use super::harness::{Cluster, Home, Member, cluster_status};
 use super::metadata::ask;
 use super::screens::{METRICS, page, wait_code};
 use crate::tools::failed;
@@ -56,7 +56,7 @@ fn nothing_is_founded_before_all_agree() {
     let [second, first] = [1, 0].map(|at| home.coordinator_at(join[at], &join, &[]));
     let other_list = home.coordinator_at(join[2], &[join[0], join[2]], &[]);
     let why = format!("waits for the coordinators at {}:", join[2]);
-    wait_for("the status says why", AGREE, || {
+    wait_for("the status says why", || {
         cluster_status(&first.server.addr).1.replace('\n', " ").contains(&why)
     });
     std::thread::sleep(SILENCE);
@@ -87,7 +87,7 @@ fn nodes_join_a_cluster_that_was_founded_anew() {
     let join = cluster.coordinators.iter().map(|one| one.control.as_str()).collect::<Vec<_>>();
     let retired = cluster.home.coordinator(&join, &[]);
     let remembered = format!("{}/coordinators.json", cluster.nodes[0].data);
-    wait_for("a node remembers it", AGREE, || {
+    wait_for("a node remembers it", || {
         std::fs::read_to_string(&remembered).is_ok_and(|text| text.contains(&retired.control))
     });
     cluster.nodes.iter_mut().chain(&mut cluster.coordinators).for_each(|one| one.server.kill());
@@ -105,8 +105,8 @@ fn a_second_cluster_by_authority_stops_serving_on_contact() {
     for is_restarted in [false, true] {
         let second = cluster.authority();
         second.wait_logged(&["ERROR", "has founded a second cluster", "Leave those running"]);
-        wait_for("it serves nothing", AGREE, || failed(&cluster.conn().cmd("GET small:1")));
-        wait_for("nor does its node", AGREE, || {
+        wait_for("it serves nothing", || failed(&cluster.conn().cmd("GET small:1")));
+        wait_for("nor does its node", || {
             // If the node's lease ends between a request and the reply, the node closes the connection.
             ask(&cluster.nodes[0].server, &["GET small:1"]).is_some_and(|reply| failed(&reply))
         });

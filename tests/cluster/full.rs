@@ -1,6 +1,6 @@
 //! Slots whose keys do not fit into the memory of other nodes.
 
-use super::harness::{AGREE, Cluster, Home};
+use super::harness::{Cluster, Home};
 use crate::util::{Value, larder, wait_for};
 use std::process::Output;
 
@@ -100,7 +100,7 @@ fn slots_move_to_a_node_that_cannot_evict_enough() {
     assert!(said.contains("each node has its share"), "{said}");
     let (lost, mut conn) = (lost(&said), cluster.conn());
     assert!(lost > 0, "{said}");
-    wait_for("all others are there", AGREE, || conn.cmd("DBSIZE") == Value::Int(KEYS - lost));
+    wait_for("all others are there", || conn.cmd("DBSIZE") == Value::Int(KEYS - lost));
 }
 
 /// Previously, the new node joined a second later, and the slots of the old one went to the other, which was full.
@@ -110,11 +110,11 @@ fn a_node_may_stop_while_its_replacement_is_joining() {
     let limits = ["--maxmemory", "4mb", "--maxmemory-policy", "noeviction"];
     cluster.nodes.push(cluster.home.node(&[&cluster.authority().control], &limits));
     let new = &cluster.nodes[2].id;
-    wait_for("the authority has heard the new node", AGREE, || {
+    wait_for("the authority has heard the new node", || {
         cluster.authority().overview()["status"]["members"].to_string().contains(new)
     });
     cluster.nodes[0].server.signal("TERM");
-    assert!(cluster.nodes[0].server.wait_exit(AGREE).success());
+    assert!(cluster.nodes[0].server.wait_exit().success());
     cluster.wait_settled(2);
     assert_eq!(cluster.conn().cmd("DBSIZE"), Value::Int(KEYS));
 }

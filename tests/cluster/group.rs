@@ -1,6 +1,6 @@
 //! A group of three coordinators that vote: any one of them may be killed, frozen, restarted or lose its directory.
 
-use super::harness::{AGREE, Cluster, Member, cluster_command, cluster_status};
+use super::harness::{Cluster, Member, cluster_command, cluster_status};
 use super::load::Stop;
 use crate::tools::failed;
 use crate::util::{Conn, Server, Value, backend, wait_for};
@@ -42,7 +42,7 @@ pub fn wait_voters(cluster: &Cluster, count: usize, except: Option<usize>) -> us
         all.filter(move |(number, _)| Some(*number) != except).map(|(_, one)| one)
     };
     let mut shown = Vec::new();
-    wait_for("all coordinators know the voters", AGREE, || {
+    wait_for("all coordinators know the voters", || {
         let known: Vec<_> = others().map(voters).collect();
         if std::mem::replace(&mut shown, known.clone()) != known {
             println!("the voters according to each coordinator: {known:?}");
@@ -105,7 +105,7 @@ impl Watch {
 fn three_coordinators_decide_together_and_two_do_not() {
     let mut cluster = Cluster::start_with(1, 1);
     let addr = cluster.authority().server.addr.clone();
-    wait_for("people are told that a third one is missing", AGREE, || {
+    wait_for("people are told that a third one is missing", || {
         cluster_status(&addr).1.contains("third coordinator")
     });
     let keys = cluster.owned_keys("key", 20).concat();
@@ -145,7 +145,7 @@ fn voters_that_are_shut_down_are_replaced_until_one_is_left() {
     let watch = Watch::start(&addr, &keys);
     cluster.coordinators.push(fourth);
     assert!(cluster.coordinators.remove(leader).server.terminate().success());
-    wait_for("the fourth one votes", AGREE, || {
+    wait_for("the fourth one votes", || {
         let knows = |one: &Member| voters(one).iter().any(|(voter, _)| *voter == addr);
         cluster.coordinators.iter().all(knows)
     });
@@ -194,7 +194,7 @@ fn wait_for_leader(cluster: &Cluster, last: usize) -> usize {
     let mut found = None;
     let old = cluster.coordinators[last].server.addr.clone();
     let others = || cluster.coordinators.iter().enumerate().filter(|(number, _)| *number != last);
-    wait_for("another one leads", AGREE, || {
+    wait_for("another one leads", || {
         found = others().find_map(|(number, one)| {
             let leads =
                 |(addr, leads): &(String, bool)| *leads && *addr == one.server.addr && *addr != old;
@@ -288,9 +288,7 @@ fn one_with_an_older_directory_is_another_voter() {
     cluster.coordinators[old].wait_logged(&["ERROR", "older copy"]);
     wait_voters(&cluster, 3, None);
     let mut conn = cluster.coordinators[old].server.conn();
-    wait_for("it serves", AGREE, || {
-        keys.iter().all(|key| !failed(&conn.cmd(&format!("GET {key}"))))
-    });
+    wait_for("it serves", || keys.iter().all(|key| !failed(&conn.cmd(&format!("GET {key}")))));
 }
 
 #[test]
@@ -312,7 +310,7 @@ fn people_can_choose_the_leader_and_replace_a_voter() {
     let gone_addr = cluster.coordinators[gone].server.addr.clone();
     let join = cluster.coordinators[next].control.clone();
     cluster.coordinators.push(cluster.home.coordinator(&[&join], &[]));
-    wait_for("people are told what to do", AGREE, || {
+    wait_for("people are told what to do", || {
         cluster_status(&addr).1.contains(&format!("{gone_addr} is down"))
     });
     cluster_command(&["voters", "remove", &gone_addr, &addr]);
@@ -329,7 +327,7 @@ fn voters_that_cannot_be_added_are_refused() {
     let join = ["--cluster-key-file", &key, "--join", &leader.control];
     let without_data = Server::spawn(&[listen, join].concat());
     let (fourth, fifth) = (&fourth.server.addr, &without_data.addr);
-    wait_for("both are members", AGREE, || {
+    wait_for("both are members", || {
         let members = leader.overview()["status"]["members"].to_string();
         members.contains(fourth) && members.contains(fifth)
     });
@@ -350,7 +348,7 @@ fn a_removed_voter_stays_away_until_it_is_added_again() {
     assert!(cluster.coordinators[leader].server.terminate().success());
     cluster.coordinators[leader].restart();
     wait_voters(&cluster, 1, None);
-    wait_for("people are told how to have three again", AGREE, || {
+    wait_for("people are told how to have three again", || {
         let overview = cluster.coordinators[(leader + 2) % 3].overview();
         let advice = overview["status"]["group"]["advice"].as_str().unwrap_or_default();
         advice.contains(&format!("voters add {removed}"))
@@ -440,9 +438,7 @@ fn no_key_is_lost_while_the_whole_group_is_away() {
     let keys = cluster.owned_keys("key", 20);
     cluster.coordinators.iter_mut().for_each(|coordinator| coordinator.server.kill());
     let mut direct = cluster.nodes[0].server.conn();
-    wait_for("the lease ends", AGREE, || {
-        direct.cmd(&format!("GET {}", keys[0][0])).text() != keys[0][0]
-    });
+    wait_for("the lease ends", || direct.cmd(&format!("GET {}", keys[0][0])).text() != keys[0][0]);
     cluster.coordinators.iter_mut().for_each(Member::restart);
     cluster.wait_settled(2);
     assert_eq!(cluster.conn().cmd("DBSIZE"), Value::Int(2000));

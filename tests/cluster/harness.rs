@@ -338,7 +338,7 @@ impl Cluster {
     /// Sets `cluster-node-timeout`.
     pub fn wait_for_silent_nodes(&self, ms: u64) {
         let (mut conn, request) = (self.conn(), format!("CONFIG SET cluster-node-timeout {ms}"));
-        wait_for("it is set", AGREE, || conn.cmd(&request) == Value::Simple("OK".into()));
+        wait_for("it is set", || conn.cmd(&request) == Value::Simple("OK".into()));
     }
 
     /// Starts another node, which joins at the authority.

@@ -1,6 +1,6 @@
 //! The cluster's key: only processes that have it can become members, and others get no information.
 
-use super::harness::{AGREE, Home, overview};
+use super::harness::{Home, overview};
 use crate::tools::run;
 use crate::util::{Conn, larder, wait_for};
 use std::os::unix::fs::PermissionsExt;
@@ -112,5 +112,5 @@ fn coordinators_get_in_by_the_key_and_clients_by_the_password() {
     }
     assert_eq!(direct.cmd("AUTH secret").text(), "OK");
     assert!(direct.cmd("LARDER EPOCH 1").text().starts_with("ERR"));
-    wait_for("the client reads at the node", AGREE, || direct.cmd("GET k").text() == "v");
+    wait_for("the client reads at the node", || direct.cmd("GET k").text() == "v");
 }

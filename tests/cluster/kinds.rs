@@ -5,7 +5,6 @@
 
 use super::harness::{AGREE, Cluster};
 use super::load::from_environment;
-use super::moving::LEAVE;
 use super::standbys::{self, wait_in_sync};
 use crate::util::{Conn, Value, ok, wait_for};
 use std::collections::HashMap;
@@ -243,7 +242,7 @@ fn commands_of_every_kind_come_through_moves() {
     let leave = |cluster: &mut Cluster| {
         let mut node = cluster.nodes.remove(0);
         node.server.signal("TERM");
-        assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+        assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
         cluster.wait_settled(2);
     };
     check(Cluster::start_with(2, 1), [join, leave]);
@@ -255,7 +254,7 @@ fn commands_of_every_kind_come_through_switchovers() {
         let (owner, _) = wait_in_sync(cluster, 2)[pair];
         let node = &mut cluster.nodes[owner];
         node.server.signal("TERM");
-        assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+        assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
         node.restart();
         cluster.wait_settled(2);
     }
@@ -291,7 +290,7 @@ fn check(mut cluster: Cluster, changes: [fn(&mut Cluster); 2]) {
 
         let mut look = || {
             let before = received.load(Relaxed);
-            wait_for("messages arrive again", AGREE, || received.load(Relaxed) > before);
+            wait_for("messages arrive again", || received.load(Relaxed) > before);
             cache.listen();
             cache.fill();
         };
@@ -315,7 +314,7 @@ fn check(mut cluster: Cluster, changes: [fn(&mut Cluster); 2]) {
                 assert_replies(&mut conn, contents(&user, steps));
             }
         }
-        wait_for("the cache has no old values", AGREE, || {
+        wait_for("the cache has no old values", || {
             cache.listen();
             cache.outdated(&mut conn).is_empty()
         });

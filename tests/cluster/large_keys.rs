@@ -149,7 +149,7 @@ fn leave_and_join(kind: Kind, full: (usize, usize), pause: Duration) {
         wait_settled_for(&coordinator.server, 1, MOVE);
         received(&stays) - before
     });
-    assert!(leaves.server.wait_exit(MOVE).success(), "{}", leaves.server.stderr());
+    assert!(leaves.server.wait_exit().success(), "{}", leaves.server.stderr());
     let mut joined = None;
     keys.survive("join", || received(joined.insert(join(2))));
     let exists = joined.unwrap().server.conn().cmd(&format!("EXISTS {}", keys.large.key));

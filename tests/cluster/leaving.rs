@@ -6,7 +6,6 @@ mod signals;
 
 use super::group::wait_voters;
 use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, is_settled, overview};
-use super::moving::LEAVE;
 use crate::util::busy::spin;
 use crate::util::{Server, Value, larder, wait_for};
 use std::io::Read;
@@ -21,7 +20,7 @@ fn the_keys_of_a_node_that_leaves_outlast_a_restart_of_the_authority() {
     cluster.coordinators[0].server.kill();
     cluster.nodes[0].server.signal("TERM");
     cluster.coordinators[0].restart();
-    let left = cluster.nodes[0].server.wait_exit(AGREE);
+    let left = cluster.nodes[0].server.wait_exit();
     assert!(left.success(), "{}", cluster.nodes[0].server.stderr());
     cluster.wait_settled(1);
     let mut conn = cluster.conn();
@@ -49,7 +48,7 @@ fn a_node_that_leaves_while_it_gets_slots_loses_no_keys() {
     }
     let mut node = cluster.nodes.remove(1);
     node.server.signal("TERM");
-    assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+    assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
     cluster.wait_settled(1);
     assert_eq!(cluster.conn().cmd("DBSIZE"), Value::Int(2000), "{}", node.server.stderr());
 }
@@ -108,14 +107,14 @@ fn a_joining_node_and_the_only_other_one_are_not_both_removed() {
         cluster.owned_keys("key", 20);
         cluster.add_node();
         let mut conn = cluster.conn();
-        wait_for("the node is joining", AGREE, || {
+        wait_for("the node is joining", || {
             let overview = overview(&mut conn);
             overview["status"]["joining"] == 1 || is_settled(&overview, 2)
         });
         let replies =
             order.map(|node| conn.cmd(&format!("LARDER LEAVE {}", cluster.nodes[node].id)).text());
         assert!(replies[0] == "OK" && replies[1].contains("last remaining node"), "{replies:?}");
-        assert!(cluster.nodes[order[0]].server.wait_exit(LEAVE).success());
+        assert!(cluster.nodes[order[0]].server.wait_exit().success());
         cluster.wait_settled(1);
         assert_eq!(conn.cmd("DBSIZE"), Value::Int(2000));
     }
@@ -137,7 +136,7 @@ fn no_node_is_removed_while_nobody_can_take_over_its_slots() {
         [String::from_utf8(stats).unwrap(), cluster_status(&addr).1]
             .map(|page| page.replace('\n', " "))
     };
-    wait_for("people are told what to start", AGREE, || {
+    wait_for("people are told what to start", || {
         pages().iter().all(|page| {
             let start = page
                 .split_once("start the coordinators at ")
@@ -171,7 +170,7 @@ fn a_node_with_a_copy_of_anothers_directory_stops_and_says_why() {
     let mut args = vec!["node", "127.0.0.1:0", "--cluster-addr", "127.0.0.1:0", "--join", &join];
     args.extend(["--cluster-key-file", &key, "--data-dir", &data, "--maxmemory", "100mb"]);
     let mut copy = Server::spawn_command(larder(&args));
-    assert_eq!(copy.wait_exit(AGREE).code(), Some(1));
+    assert_eq!(copy.wait_exit().code(), Some(1));
     let logged = copy.stderr();
     let line = logged.lines().find(|line| line.contains("the same id is running at"));
     let line = line.unwrap_or_else(|| panic!("{logged}"));
@@ -194,7 +193,7 @@ fn a_node_that_leaves_copies_keys_no_longer_than_its_drain_timeout() {
     let node = &mut cluster.nodes[0].server;
     let began = Instant::now();
     node.signal("TERM");
-    assert_eq!(node.wait_exit(AGREE).code(), Some(1));
+    assert_eq!(node.wait_exit().code(), Some(1));
     let (took, log) = (began.elapsed(), node.last_words());
     // Without the flag, it would try for 40 s.
     let limits = Duration::from_secs(1)..Duration::from_secs(10);
@@ -261,7 +260,7 @@ fn keys_that_were_copied_before_the_drain_timeout_are_kept() {
         cluster.nodes[0].wait_logged(&["only some of the keys were copied"]);
         is_over.store(true, Relaxed);
     });
-    assert_eq!(cluster.nodes[0].server.wait_exit(AGREE).code(), Some(1));
+    assert_eq!(cluster.nodes[0].server.wait_exit().code(), Some(1));
     cluster.wait_settled(1);
     let (kept, log) = (conn.cmd("DBSIZE").int(), cluster.nodes[0].server.last_words());
     assert!(own < kept && kept < KEYS, "{kept} keys, {own} before\n{log}");
@@ -293,7 +292,7 @@ fn assert_moves_despite(limit: &str) {
     let (all, mut next) = (conn.cmd("DBSIZE"), cluster.nodes[1].server.conn());
     assert_eq!(next.cmd(&format!("CONFIG SET {limit} 1mb")).text(), "OK");
     cluster.nodes[0].server.signal("TERM");
-    assert!(cluster.nodes[0].server.wait_exit(LEAVE).success());
+    assert!(cluster.nodes[0].server.wait_exit().success());
     cluster.wait_settled(1);
     assert_eq!((conn.cmd("DBSIZE"), conn.cmd(&format!("LLEN {list}"))), (all, Value::Int(10)));
 }

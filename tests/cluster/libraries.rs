@@ -3,9 +3,7 @@
 
 use super::harness::Cluster;
 use crate::util::{Conn, Server, Value, wait_for};
-use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(30);
 const CODE: &str =
     "#!lua name=mylib\nredis.register_function('twice', function(_, args) return args[1] * 2 end)";
 const MISSING: &str = "ERR Function not found";
@@ -35,7 +33,7 @@ fn coordinators_and_later_nodes_know_what_one_has_loaded() {
     let (mut one, mut other) = (cluster.conn(), cluster.coordinators[1].server.conn());
     load(&mut one);
     assert!(works(&mut one) && works(&mut other));
-    wait_for("the other one lists it", LIMIT, || lists(&mut other, &["mylib"]));
+    wait_for("the other one lists it", || lists(&mut other, &["mylib"]));
     assert_eq!(one.cmd("FUNCTION DUMP"), other.cmd("FUNCTION DUMP"));
     assert_eq!(one.cmd("FUNCTION STATS"), other.cmd("FUNCTION STATS"));
     cluster.add_node();
@@ -46,9 +44,9 @@ fn coordinators_and_later_nodes_know_what_one_has_loaded() {
     cluster.coordinators[1].restart();
     cluster.wait_settled(3);
     let mut other = cluster.coordinators[1].server.conn();
-    wait_for("it lists it again", LIMIT, || lists(&mut other, &["mylib"]));
+    wait_for("it lists it again", || lists(&mut other, &["mylib"]));
     assert_eq!(other.cmd("FUNCTION DELETE mylib").text(), "OK");
-    wait_for("nobody lists it", LIMIT, || lists(&mut one, &[]) && lists(&mut other, &[]));
+    wait_for("nobody lists it", || lists(&mut one, &[]) && lists(&mut other, &[]));
     for conn in [&mut one, &mut other] {
         assert!(call(conn).iter().all(|reply| *reply == Value::Error(MISSING.into())));
     }
@@ -61,12 +59,12 @@ fn a_node_that_was_restarted_learns_them_from_any_coordinator() {
     let (first, second) = (start(&nodes), start(&nodes));
     load(&mut first.conn());
     let mut conn = second.conn();
-    wait_for("the second one knows it", LIMIT, || lists(&mut conn, &["mylib"]));
+    wait_for("the second one knows it", || lists(&mut conn, &["mylib"]));
     drop(first);
     let addr = nodes[0].addr.clone();
     nodes[0].kill();
     nodes[0] = Server::spawn(&["node", &addr]);
-    wait_for("the node is back", LIMIT, || {
+    wait_for("the node is back", || {
         let replies = call(&mut conn);
         assert!(!replies.contains(&Value::Error(MISSING.into())), "{replies:?}");
         replies.iter().all(|reply| *reply == Value::Int(42))

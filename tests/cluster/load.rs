@@ -311,7 +311,7 @@ fn clients_stop_when_their_load_is_dropped() {
     let list = List::default();
     drop(Load::start(&[Target::Nodes(list.clone())], 0));
     // A client has the list for as long as it runs.
-    wait_for("the client ends", Duration::from_secs(20), || Arc::strong_count(&list) == 1);
+    wait_for("the client ends", || Arc::strong_count(&list) == 1);
 }
 
 #[test]

@@ -3,9 +3,6 @@
 use super::atomic::{exec, three_nodes};
 use crate::util::{Conn, Server, Value, larder, request, wait_for};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Returns the number that follows a text in INFO.
 fn number(conn: &mut Conn, before: &str) -> usize {
@@ -48,10 +45,10 @@ fn requests_skip_the_links_and_count_at_their_node() {
 
 fn skip_the_links(flags: &[&str]) {
     let up = Server::up(&[&["--nodes", "1"], flags].concat());
-    wait_for("it takes writes", PATIENCE, || up.conn().cmd("DEL k") == Value::Int(0));
+    wait_for("it takes writes", || up.conn().cmd("DEL k") == Value::Int(0));
     let (mut conn, mut node) = (up.conn(), Conn::tcp(&up.nodes[0]));
     let (value, mut sent) = (vec![b'v'; 100_000], 0);
-    wait_for("most values reach the node without a socket", PATIENCE, || {
+    wait_for("most values reach the node without a socket", || {
         (0..20).for_each(|_| assert_eq!(conn.args(&[b"SET", b"k", &value]).text(), "OK"));
         sent += 20;
         number(&mut node, "total_net_input_bytes:") < sent * value.len() / 2
@@ -71,7 +68,7 @@ fn skip_the_links(flags: &[&str]) {
 fn held_replies_share_their_values() {
     let up = Server::up(&["--nodes", "1", "--replicas", "1", "--min-replicas-to-write", "1"]);
     let (mut conn, value) = (up.conn(), vec![b'v'; 10 << 20]);
-    wait_for("it takes writes", PATIENCE, || conn.args(&[b"SET", b"large", &value]).text() == "OK");
+    wait_for("it takes writes", || conn.args(&[b"SET", b"large", &value]).text() == "OK");
     let mut reader = up.conn();
     (0..50).for_each(|_| drop(reader.cmd("GET small")));
     let before = number(&mut conn, "used_memory_rss:");
@@ -145,12 +142,12 @@ fn no_write_is_lost_while_a_node_leaves() {
     };
     let (mut leave, mut conn) = (larder(&["cluster", "leave", &up.nodes[1], &up.addr]), up.conn());
     beside(&up, 2, count, move || {
-        wait_for("all keys", PATIENCE, || conn.cmd("DBSIZE").int() == 2 * KEYS);
+        wait_for("all keys", || conn.cmd("DBSIZE").int() == 2 * KEYS);
         let left = leave.output().unwrap();
         assert!(left.status.success(), "{left:?}");
         let mut rounds = || conn.cmd("INCRBY k0:0 0").int();
         let before = rounds();
-        wait_for("further writes", PATIENCE, || rounds() > before + 2);
+        wait_for("further writes", || rounds() > before + 2);
     });
 }
 
@@ -160,11 +157,7 @@ fn a_long_script_at_a_node_is_killed_at_the_coordinator() {
     let (mut runs, mut conn) = (Conn::tcp(&up.nodes[0]), up.conn());
     runs.send_raw(&request(&[b"EVAL", b"while true do end", b"1", keys[0][0].as_bytes()]));
     let get = format!("GET {}", keys[0][0]);
-    wait_for(
-        "BUSY",
-        PATIENCE,
-        || matches!(conn.cmd(&get), Value::Error(text) if text.starts_with("BUSY")),
-    );
+    wait_for("BUSY", || matches!(conn.cmd(&get), Value::Error(text) if text.starts_with("BUSY")));
 
     assert_eq!(conn.cmd("SCRIPT KILL").text(), "OK");
 }

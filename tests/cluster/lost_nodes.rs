@@ -1,7 +1,7 @@
 //! A lost node is shown as down until it returns, is replaced, leaves, or has been down for long enough.
 
 use super::screens::{METRICS, Screens, row, state, stats, wait_node_up, wait_up};
-use crate::cluster::harness::{AGREE, shares};
+use crate::cluster::harness::shares;
 use crate::util::wait_for;
 
 #[test]
@@ -9,7 +9,7 @@ fn a_killed_node_counts_as_down_until_it_is_back() {
     let mut screens = Screens::start(3, &[]);
     let (addr, id) = (screens.nodes[0].server.addr.clone(), screens.nodes[0].id.clone());
     screens.nodes[0].server.kill();
-    wait_for("its slots are with others", AGREE, || {
+    wait_for("its slots are with others", || {
         let shares = shares(&screens.authority.overview());
         shares.len() == 2 && shares == self::shares(&screens.follower.overview())
     });
@@ -31,7 +31,7 @@ fn a_killed_node_counts_as_down_until_it_is_back() {
         coordinator.wait_settled(3);
         wait_node_up(coordinator, &addr, Some(1.0));
         wait_up(coordinator, 3, 3);
-        wait_for("it is up", AGREE, || state(coordinator, &id).as_deref() == Some("up"));
+        wait_for("it is up", || state(coordinator, &id).as_deref() == Some("up"));
     }
 }
 
@@ -40,9 +40,7 @@ fn a_lost_node_is_forgotten_after_the_time_that_is_set() {
     let mut screens = Screens::start(2, &["--forget-node-after", "900"]);
     let (addr, id) = (screens.nodes[0].server.addr.clone(), screens.nodes[0].id.clone());
     screens.nodes[0].server.kill();
-    wait_for("its slots are with others", AGREE, || {
-        shares(&screens.follower.overview()).len() == 1
-    });
+    wait_for("its slots are with others", || shares(&screens.follower.overview()).len() == 1);
     wait_node_up(&screens.follower, &addr, Some(0.0));
     // The setting of the authority applies, and can be changed at run time.
     screens.follower.server.conn().cmd("CONFIG SET forget-node-after 0");
@@ -61,11 +59,11 @@ fn a_node_that_left_in_order_is_not_down() {
     let mut screens = Screens::start(2, &[]);
     let (addr, id) = (screens.nodes[0].server.addr.clone(), screens.nodes[0].id.clone());
     screens.nodes[0].server.signal("TERM");
-    let ended = screens.nodes[0].server.wait_exit(AGREE);
+    let ended = screens.nodes[0].server.wait_exit();
     assert!(ended.success(), "{ended:?}");
     for coordinator in screens.coordinators() {
         wait_node_up(coordinator, &addr, None);
-        wait_for("it is not shown", AGREE, || state(coordinator, &id).is_none());
+        wait_for("it is not shown", || state(coordinator, &id).is_none());
         wait_up(coordinator, 1, 1);
     }
 }
@@ -75,19 +73,15 @@ fn a_node_that_another_one_replaced_is_not_down() {
     let mut screens = Screens::start(2, &[]);
     let (addr, id) = (screens.nodes[0].server.addr.clone(), screens.nodes[0].id.clone());
     screens.nodes[0].server.kill();
-    wait_for("its slots are with others", AGREE, || {
-        shares(&screens.authority.overview()).len() == 1
-    });
+    wait_for("its slots are with others", || shares(&screens.authority.overview()).len() == 1);
     wait_node_up(&screens.authority, &addr, Some(0.0));
     let join = screens.authority.control.clone();
     let next = screens.home.node_at(&addr, &[&join], &METRICS);
     for coordinator in screens.coordinators() {
         coordinator.wait_settled(2);
-        wait_for("the old one has no row", AGREE, || state(coordinator, &id).is_none());
+        wait_for("the old one has no row", || state(coordinator, &id).is_none());
         wait_node_up(coordinator, &addr, Some(1.0));
-        wait_for("the new one is up", AGREE, || {
-            state(coordinator, &next.id).as_deref() == Some("up")
-        });
+        wait_for("the new one is up", || state(coordinator, &next.id).as_deref() == Some("up"));
         wait_up(coordinator, 2, 2);
     }
 }

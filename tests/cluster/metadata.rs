@@ -25,7 +25,7 @@ pub(super) fn ask(server: &Server, requests: &[&str]) -> Option<Value> {
 #[track_caller]
 pub(super) fn served(server: &Server, requests: &[&str]) -> Value {
     let mut reply = None;
-    wait_for(&format!("{requests:?} is served"), AGREE, || {
+    wait_for(&format!("{requests:?} is served"), || {
         let is_final =
             |reply: &Value| !is_error(reply, "CLUSTERDOWN") && !is_error(reply, "TRYAGAIN");
         reply = ask(server, requests).filter(is_final);

@@ -1,7 +1,7 @@
 //! Two consecutive releases in one cluster. `tests/mixed` builds the other one.
 
 use super::group::wait_voters;
-use super::harness::{AGREE, Cluster, Home, Member, cluster_command};
+use super::harness::{Cluster, Home, Member, cluster_command};
 use super::load::Stop;
 use super::standbys::{add_standby, pairs, wait_in_sync};
 use crate::util::{Conn, Value, wait_for};
@@ -11,8 +11,6 @@ use std::time::{Duration, Instant};
 
 /// Timeout of an application for a reply.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Maximum time for a node with few keys to leave: usually 15 s, but this machine may be busy.
-const LEAVE: Duration = Duration::from_secs(30);
 
 /// Returns the path of the next release's program.
 fn next() -> String {
@@ -28,7 +26,7 @@ fn protocols(member: &Member) -> BTreeMap<String, u64> {
 
 #[track_caller]
 fn wait_spoken(member: &Member, with: &Member, version: u64) {
-    wait_for("the highest common version is spoken", AGREE, || {
+    wait_for("the highest common version is spoken", || {
         protocols(member).get(&with.id) == Some(&version)
     });
 }
@@ -137,7 +135,7 @@ fn an_authority_of_the_next_release_serves_members_of_this_one() {
     wait_spoken(newer, older, 1);
     let pair = cluster_command(&["leave", &cluster.nodes[1].id, &older.server.addr]);
     assert!(pair.contains("Done"), "{pair}");
-    cluster.nodes[1].server.wait_exit(AGREE);
+    cluster.nodes[1].server.wait_exit();
     cluster.wait_settled(1);
     exchange("b", &cluster.coordinators[0], &cluster.coordinators[1]);
 }
@@ -215,7 +213,7 @@ fn a_node_that_cannot_save_is_stopped_only_by_force() {
     super::warm::stop_fails(&cluster, &[], &["not stopped", &older]);
     cluster.wait_settled(2);
     super::warm::stop_fails(&cluster, &["--force"], &["has stopped, but", &older]);
-    cluster.nodes[1].server.wait_exit(AGREE);
+    cluster.nodes[1].server.wait_exit();
 }
 
 #[test]
@@ -269,11 +267,11 @@ fn replace_all(home: Home, program: &str, standbys: usize) -> Cluster {
     cluster.wait_settled(3);
     for (number, coordinator) in (0..3 + standbys).zip(coordinators.iter().cycle()) {
         cluster.nodes[number].server.signal("TERM");
-        assert!(cluster.nodes[number].server.wait_exit(LEAVE).success());
+        assert!(cluster.nodes[number].server.wait_exit().success());
         program.clone_into(&mut cluster.nodes[number].program);
         cluster.nodes[number].restart();
         cluster_command(&["rebalance", coordinator, "--nodes", "3"]);
-        wait_for("it has its part again", AGREE, || {
+        wait_for("it has its part again", || {
             standbys == 0 || pairs(&cluster).iter().any(|it| it.0 == number || it.1 == number)
         });
         wait_in_sync(&cluster, standbys);

@@ -2,7 +2,7 @@
 //! written value.
 
 use super::gate::{Cut, Gate};
-use super::harness::{AGREE, Cluster, cluster_command, is_settled, overview};
+use super::harness::{Cluster, cluster_command, is_settled, overview};
 use super::history;
 use super::load::{Done, Load, Stop, Target};
 use crate::util::{Conn, Value, free_addr, ok, request, wait_for};
@@ -11,9 +11,6 @@ use std::time::{Duration, Instant};
 
 /// How long a node may serve without contact to the authority.
 const LEASE: Duration = Duration::from_millis(1500);
-
-/// Maximum time for a node with few keys to leave: usually 15 s, but this machine may be busy.
-pub const LEAVE: Duration = Duration::from_secs(30);
 
 fn assert_perfect(done: &Done) {
     assert!(done.replies > 1000, "{} replies", done.replies);
@@ -40,13 +37,13 @@ fn no_request_fails_while_nodes_come_and_go() {
     // One node leaves because of a signal. For the other one, the command is given the start of its id.
     let mut first = cluster.nodes.remove(0);
     first.server.signal("TERM");
-    assert!(first.server.wait_exit(LEAVE).success(), "{}", first.server.stderr());
+    assert!(first.server.wait_exit().success(), "{}", first.server.stderr());
     assert!(first.server.stderr().contains("the cluster has taken over all slots"));
     cluster.wait_settled(3);
     let mut second = cluster.nodes.remove(1);
     let addr = cluster.coordinators[1].server.addr.clone();
     cluster_command(&["leave", &second.id[..12], &addr]);
-    assert!(second.server.wait_exit(LEAVE).success(), "{}", second.server.stderr());
+    assert!(second.server.wait_exit().success(), "{}", second.server.stderr());
     cluster.wait_settled(2);
 
     let done = load.stop();
@@ -114,7 +111,7 @@ fn no_key_is_lost_when_nodes_join_and_leave() {
     for left in [2, 1] {
         let mut node = cluster.nodes.remove(0);
         node.server.signal("TERM");
-        assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+        assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
         cluster.wait_settled(left);
         check("a node has left");
     }
@@ -144,7 +141,7 @@ fn who_waits_for_streams_follows_them() {
         reader.send(&line);
         reader
     });
-    wait_for("both wait", AGREE, || {
+    wait_for("both wait", || {
         conn.cmd("CLIENT LIST").text().matches("flags=b").count() == readers.len()
     });
     cluster.add_node();
@@ -205,7 +202,7 @@ fn flushes_of_one_database_cost_the_others_nothing() {
     cluster.wait_settled(3);
     let mut node = cluster.nodes.remove(0);
     node.server.signal("TERM");
-    assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+    assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
     drop(stop);
     flushes.join().unwrap();
     cluster.wait_settled(2);
@@ -220,7 +217,7 @@ fn swapped_databases_move_even_if_one_was_empty() {
     cluster.owned_keys("key", 500);
     let mut conn = cluster.conn();
     cluster.add_node();
-    wait_for("the new node is a member", AGREE, || {
+    wait_for("the new node is a member", || {
         overview(&mut conn)["nodes"].as_array().unwrap().len() == 2
     });
     // While their keys are copied.
@@ -229,7 +226,7 @@ fn swapped_databases_move_even_if_one_was_empty() {
     for (db, keys) in [(0, 0), (1, 50_000)] {
         conn.cmd(&format!("SELECT {db}"));
         // The last owner removes its keys of lost slots in the background.
-        wait_for("one database has all keys", AGREE, || conn.cmd("DBSIZE") == Value::Int(keys));
+        wait_for("one database has all keys", || conn.cmd("DBSIZE") == Value::Int(keys));
     }
 }
 
@@ -273,7 +270,7 @@ fn a_node_that_runs_a_long_script_keeps_its_slots() {
     assert_eq!(conn.cmd("CONFIG SET busy-reply-threshold 50").text(), "OK");
     let mut runs = cluster.conn();
     runs.send_raw(&request(&[b"EVAL", b"while true do end", b"1", keys[0][0].as_bytes()]));
-    wait_for("the script runs", AGREE, || {
+    wait_for("the script runs", || {
         conn.cmd(&format!("GET {}", keys[0][0])).text().starts_with("BUSY")
     });
     // Some of its slots are to move to another node.
@@ -300,7 +297,7 @@ fn the_last_node_just_goes() {
     cluster.add_node();
     let down = || conn.cmd("GET k") != Value::Null;
     let mut down = down;
-    crate::util::wait_for("another one has all slots", AGREE, || !down());
+    crate::util::wait_for("another one has all slots", || !down());
 }
 
 #[test]
@@ -309,13 +306,13 @@ fn the_last_node_waits_for_one_that_has_just_started() {
     cluster.owned_keys("key", 20);
     let mut conn = cluster.conn();
     cluster.add_node();
-    wait_for("the authority knows the new node", AGREE, || {
+    wait_for("the authority knows the new node", || {
         let overview = overview(&mut conn);
         overview["status"]["joining"] == 1 || overview["nodes"].as_array().unwrap().len() == 2
     });
     let mut node = cluster.nodes.remove(0);
     node.server.signal("TERM");
-    assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+    assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
     cluster.wait_settled(1);
     assert_eq!(conn.cmd("DBSIZE"), Value::Int(2000), "{}", node.server.stderr());
 }

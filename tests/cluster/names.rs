@@ -40,7 +40,7 @@ impl Site {
 
     fn wait_resolved(&self, server: &Server, name: &str) {
         let note = self.home.path(&format!("{name}.{}", server.pid()));
-        wait_for(&format!("{name} is resolved"), AGREE, || Path::new(&note).exists());
+        wait_for(&format!("{name} is resolved"), || Path::new(&note).exists());
     }
 
     fn server(&self, role: &str, number: u8, args: &[&str]) -> Server {
@@ -76,7 +76,7 @@ impl Site {
 #[track_caller]
 fn wait_logged(server: &Server, text: &str, times: usize) {
     let began = Instant::now();
-    wait_for(text, 2 * AGREE, || {
+    wait_for(text, || {
         assert!(began.elapsed() < AGREE, "not {times} times {text:?}:\n{}", server.stderr());
         server.stderr().matches(text).count() >= times
     });
@@ -110,7 +110,7 @@ fn the_founder_starts_last_and_again_when_all_have_moved() {
         for coordinator in [&a, &b, &c] {
             wait_settled(coordinator, 1);
             let mut conn = coordinator.conn();
-            wait_for("all vote", AGREE, || voters_in(&overview(&mut conn)).len() == 3);
+            wait_for("all vote", || voters_in(&overview(&mut conn)).len() == 3);
         }
     }
 }
@@ -130,7 +130,7 @@ fn the_status_names_a_name_without_an_address() {
     let site = Site::new();
     let node = site.member("node", "n", 10, &["typo"]);
     let said = format!("--join typo:{}: failed to lookup", site.control);
-    wait_for(&said, AGREE, || cluster_status(&node.addr).1.contains(&said));
+    wait_for(&said, || cluster_status(&node.addr).1.contains(&said));
 }
 
 /// Checks that requests are served and a node leaves with its keys after `disturb` was applied to each name.
@@ -147,7 +147,7 @@ fn outlasts(disturb: impl Fn(&Site, &str, u8)) {
     }
     use_new_links(&a);
     leaving.signal("TERM");
-    assert!(leaving.wait_exit(AGREE).success());
+    assert!(leaving.wait_exit().success());
     wait_settled(&a, 1);
     assert_eq!(a.conn().cmd("DBSIZE"), Value::Int(KEYS), "{}", leaving.stderr());
 }
@@ -176,7 +176,7 @@ fn a_leaving_node_waits_for_a_name_that_it_has_never_resolved() {
     // After ten failures of another kind, it gives the keys up.
     wait_logged(&leaving, "has failed: cannot connect", 15);
     site.publish("m", 12, 0);
-    assert!(leaving.wait_exit(AGREE).success());
+    assert!(leaving.wait_exit().success());
     wait_settled(&a, 1);
     assert_eq!(a.conn().cmd("DBSIZE"), Value::Int(KEYS), "{}", leaving.stderr());
 }
@@ -197,6 +197,6 @@ fn a_fixed_list_outlasts_dns_and_follows_a_node_that_moves() {
     assert_eq!(conn.cmd("CONFIG SET connect-timeout-ms 500"), ok());
     site.publish("n", 12, 1500);
     let moved = site.server("node", 12, &[]);
-    wait_for("the node is found", AGREE, || conn.cmd("SET key v") == ok());
+    wait_for("the node is found", || conn.cmd("SET key v") == ok());
     assert_eq!(moved.conn().cmd("DBSIZE"), Value::Int(1));
 }

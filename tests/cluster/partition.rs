@@ -3,9 +3,9 @@
 //! Two idle processes hold one namespace each, connected by a pair of virtual network interfaces. All of these
 //! disappear when the processes end.
 
-use super::harness::{AGREE, Home};
+use super::harness::Home;
 use crate::tools::run;
-use crate::util::{Server, larder, wait_for};
+use crate::util::{Server, larder, wait_for, wait_within};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -15,7 +15,6 @@ use std::time::Duration;
 
 /// 5 times the duration of a lease, and the maximum time until lost slots are served again.
 const LEASE: Duration = Duration::from_millis(5 * 1500);
-const SERVED: Duration = Duration::from_millis(5 * 3000);
 /// A MAC address that no interface has: frames to it are lost.
 pub const NOBODY: &str = "02:00:00:00:00:01";
 
@@ -199,9 +198,9 @@ fn the_side_without_the_authority_stops() {
         let told: serde_json::Value = serde_json::from_str(&told).unwrap();
         super::harness::is_settled(&told, 2)
     };
-    wait_for("both nodes share the slots", AGREE, is_shared);
+    wait_for("both nodes share the slots", is_shared);
     for key in &keys {
-        wait_for("it is written", AGREE, || there.ask(&follower, &["SET", key, "old"]) == "OK");
+        wait_for("it is written", || there.ask(&follower, &["SET", key, "old"]) == "OK");
     }
     let old = |replies: &[String]| replies.iter().filter(|reply| *reply == "old").count();
     assert_eq!(old(&all(&here, &authority)), keys.len());
@@ -211,19 +210,17 @@ fn the_side_without_the_authority_stops() {
     // The interface goes down, which does not close any connection.
     assert!(here.ip(&["link", "set", "wire", "down"]));
     let is_down = |replies: &[String]| replies.iter().all(|reply| reply.starts_with("CLUSTERDOWN"));
-    wait_for("the far node stops", LEASE, || old(&all(&there, &far)) == 0);
-    wait_for("the far coordinator says so", LEASE, || is_down(&all(&there, &follower)));
+    wait_within("the far node stops", LEASE, || old(&all(&there, &far)) == 0);
+    wait_within("the far coordinator says so", LEASE, || is_down(&all(&there, &follower)));
     for key in &keys {
-        wait_for("the near side goes on", SERVED, || {
-            here.ask(&authority, &["SET", key, "new"]) == "OK"
-        });
+        wait_for("the near side goes on", || here.ask(&authority, &["SET", key, "new"]) == "OK");
     }
     assert!(is_down(&all(&there, &follower)));
     assert_eq!(old(&all(&here, &authority)), 0);
     assert_eq!(here.ask(&near, &["DBSIZE"]), keys.len().to_string());
 
     assert!(here.ip(&["link", "set", "wire", "up"]));
-    wait_for("both nodes share the slots again", AGREE, || {
+    wait_for("both nodes share the slots again", || {
         assert_eq!(old(&all(&there, &far)) + old(&all(&there, &follower)), 0);
         is_shared()
     });

@@ -1,6 +1,6 @@
 //! A member that was paused must not assume that others were silent during the pause.
 
-use crate::cluster::harness::{AGREE, Cluster};
+use crate::cluster::harness::Cluster;
 use crate::util::{Server, Value, wait_for};
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn assert_all_kept(cluster: &Cluster) {
     for coordinator in &cluster.coordinators {
         let mut conn = coordinator.server.conn();
         let mut last = Value::Null;
-        wait_for("the cluster serves again", AGREE, || {
+        wait_for("the cluster serves again", || {
             last = conn.cmd("DBSIZE");
             matches!(last, Value::Int(_))
         });

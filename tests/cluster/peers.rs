@@ -1,6 +1,6 @@
 //! CLIENT LIST, CLIENT KILL and MONITOR with `CLUSTER`, for the clients of all coordinators, through any of them.
 
-use super::harness::{AGREE, Cluster, Member};
+use super::harness::{Cluster, Member};
 use crate::tools::redis_cli;
 use crate::util::{Conn, Server, Value, wait_for};
 use std::io::{BufRead, BufReader};
@@ -15,8 +15,8 @@ fn start() -> (Cluster, Member) {
     let join = cluster.authority().control.clone();
     let follower = cluster.home.coordinator(&[&join], &["--requirepass", PASSWORD]);
     let (mut conn, mut there) = (cluster.conn(), there(&follower, "first"));
-    wait_for("it serves", AGREE, || there.cmd("GET key") == Value::Null);
-    wait_for("the authority knows it", AGREE, || {
+    wait_for("it serves", || there.cmd("GET key") == Value::Null);
+    wait_for("the authority knows it", || {
         list(&mut conn, "CLIENT LIST CLUSTER").iter().any(|line| is_of(line, &follower.server))
     });
     (cluster, follower)
@@ -66,9 +66,7 @@ fn lists_and_closes_clients_of_all_coordinators() {
     two.cmd("HELLO 3");
     assert_eq!(list(&mut two, "client list cluster type normal").len(), lines.len());
 
-    wait_for("the channel is served", AGREE, || {
-        matches!(one.cmd("SUBSCRIBE news"), Value::Array(_))
-    });
+    wait_for("the channel is served", || matches!(one.cmd("SUBSCRIBE news"), Value::Array(_)));
     let listeners = list(&mut conn, "CLIENT LIST CLUSTER TYPE pubsub");
     assert!(listeners.len() == 1 && field(&listeners[0], "name") == "one", "{listeners:#?}");
     for (line, error) in [
@@ -127,7 +125,7 @@ fn a_coordinator_that_does_not_answer_is_named() {
         "{refused}"
     );
     // After the coordinator is considered down, its clients are no longer listed.
-    wait_for("the others are listed", AGREE, || {
+    wait_for("the others are listed", || {
         !matches!(conn.cmd("CLIENT LIST CLUSTER"), Value::Error(_))
     });
     follower.server.thaw();
@@ -136,7 +134,7 @@ fn a_coordinator_that_does_not_answer_is_named() {
 /// Sends a command repeatedly until the monitor shows it.
 #[track_caller]
 fn wait_shown(monitor: &mut Conn, client: &mut Conn, word: &str) {
-    wait_for(word, AGREE, || {
+    wait_for(word, || {
         client.cmd(&format!("ECHO {word}"));
         let mut lines = std::iter::from_fn(|| monitor.try_read(Duration::from_millis(50)));
         lines.any(|line| line.text().ends_with(&format!("\"ECHO\" \"{word}\"")))
@@ -184,7 +182,7 @@ fn monitors_clients_of_all_coordinators() {
     client.cmd("ECHO unseen");
     here.cmd("ECHO unseen");
     assert_eq!(monitor.cmd("PING").text(), "PONG");
-    wait_for("the others are not asked any more", AGREE, || {
+    wait_for("the others are not asked any more", || {
         let lines = list(&mut client, "CLIENT LIST");
         !lines.iter().any(|line| field(line, "name") == "larder-coordinator")
     });

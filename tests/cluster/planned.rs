@@ -12,8 +12,6 @@ use crate::util::{Conn, Server, Value, ok, wait_for};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// Maximum time for a change, on a busy machine.
-const CHANGE: Duration = Duration::from_secs(120);
 /// Number of small values of each type, for each writer.
 const SMALL: usize = 8;
 
@@ -73,9 +71,9 @@ impl Writer {
     /// Executes a write once. On a busy machine it may fail; the length then tells whether it has taken effect.
     fn write(&mut self, line: &str, length: &str) {
         let [before, expected, after] = [length, line, length].map(|line| self.oracle.cmd(line));
-        wait_for(line, CHANGE, || {
+        wait_for(line, || {
             let (reply, mut now) = (self.conn.cmd(line), Value::Null);
-            wait_for(length, CHANGE, || {
+            wait_for(length, || {
                 now = self.conn.cmd(length);
                 matches!(now, Value::Int(_))
             });
@@ -118,7 +116,7 @@ impl Changes {
         } else {
             cluster_command(&["leave", &leaver.addr, &addr]);
         }
-        assert!(leaver.wait_exit(CHANGE).success());
+        assert!(leaver.wait_exit().success());
         rebalance("2");
     }
 }

@@ -1,7 +1,7 @@
 //! Nodes whose port for clients cannot be reached, although that for members can.
 
 use super::gate::Gate;
-use super::harness::{AGREE, Home, cluster_status};
+use super::harness::{Home, cluster_status};
 use crate::metrics::addrs;
 use crate::util::http::get;
 use crate::util::{free_addr, wait_for};
@@ -22,7 +22,7 @@ fn a_node_gets_slots_once_its_port_for_clients_can_be_reached() {
     let problem = |address: &str| {
         format!("he node at {address} gets no slots, because the authority cannot connect to it. ")
     };
-    wait_for("the status command names both", AGREE, || {
+    wait_for("the status command names both", || {
         let (code, page) = cluster_status(&authority.server.addr);
         let page = page.replace('\n', " ");
         code == Some(0) && [&announced, &other].iter().all(|addr| page.contains(&problem(addr)))
@@ -44,7 +44,7 @@ fn a_node_gets_slots_once_its_port_for_clients_can_be_reached() {
     drop(gate);
     let problem =
         format!("he node at {announced} is up, but this coordinator cannot connect to it: ");
-    wait_for("the status command reports it", AGREE, || {
+    wait_for("the status command reports it", || {
         let (code, page) = cluster_status(&authority.server.addr);
         let page = page.replace('\n', " ");
         code == Some(3)

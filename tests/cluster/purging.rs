@@ -1,7 +1,7 @@
 //! `LARDER PURGE` while slots move or are locked, and while nodes fail.
 
 use super::atomic::recovery::{Coordinator, PATIENT_MS, key_sets};
-use super::harness::{AGREE, Cluster};
+use super::harness::Cluster;
 use super::standbys;
 use crate::commands::purge::{fill, run};
 use crate::util::{Value, ok, wait_for};
@@ -17,7 +17,7 @@ fn no_key_is_missed_under_writes_and_moves() {
             cluster.add_node();
             cluster.wait_settled(3);
             cluster.nodes[0].server.signal("TERM");
-            assert!(cluster.nodes[0].server.wait_exit(AGREE).success());
+            assert!(cluster.nodes[0].server.wait_exit().success());
         });
         for round in (0..).take_while(|_| !changes.is_finished()) {
             fill(&mut conn, &format!("old:{round}:"), 2);
@@ -53,14 +53,14 @@ fn it_waits_for_locked_slots_and_fails_with_a_node() {
     other.write(&keys[..1], 0, &[]);
     assert_eq!(cluster.conn().cmd("CONFIG RESETSTAT"), ok());
     conn.send("LARDER PURGE *");
-    wait_for("it has begun", AGREE, || {
+    wait_for("it has begun", || {
         cluster.conn().cmd("INFO commandstats").text().contains("cmdstat_scan")
     });
     cluster.nodes[0].server.kill();
     let reply = conn.read();
     assert!(matches!(&reply, Value::Error(text) if text.contains("incomplete")), "{reply:?}");
     cluster.wait_settled(1);
-    wait_for("it can be repeated", AGREE, || matches!(conn.cmd("LARDER PURGE *"), Value::Int(_)));
+    wait_for("it can be repeated", || matches!(conn.cmd("LARDER PURGE *"), Value::Int(_)));
     assert_eq!(conn.cmd("DBSIZE").int(), 0);
 }
 
@@ -76,6 +76,6 @@ fn a_takeover_brings_no_key_back() {
     assert_eq!(conn.cmd("LARDER PURGE old:*").int(), 2000);
     let (owner, _) = standbys::wait_in_sync(&cluster, 1)[0];
     cluster.nodes[owner].server.kill();
-    wait_for("the standby serves", AGREE, || conn.cmd("DBSIZE") == Value::Int(1000));
+    wait_for("the standby serves", || conn.cmd("DBSIZE") == Value::Int(1000));
     assert_eq!(conn.cmd("LARDER PURGE kept:*").int(), 1000);
 }

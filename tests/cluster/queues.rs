@@ -24,10 +24,6 @@ pub const QUEUES: usize = 16;
 const WAIT: &str = "0.4";
 /// Timeout for a reply.
 const REPLY: Duration = Duration::from_millis(3000);
-/// Maximum time for a node to leave, which includes copying its keys.
-const LEAVE: Duration = Duration::from_secs(60);
-/// Maximum time for slots to move after several simultaneous faults, on a busy machine.
-const SETTLE: Duration = Duration::from_secs(90);
 /// Minimum and maximum number of nodes.
 const NODES: std::ops::RangeInclusive<usize> = 2..=4;
 
@@ -199,7 +195,7 @@ impl Faults {
             }
         }
         if let Some(mut node) = leaver {
-            assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+            assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
             self.say("has left");
         }
         self.settle();
@@ -216,7 +212,7 @@ impl Faults {
         let probe = format!("MGET {}", probes.join(" "));
         for coordinator in &self.cluster.coordinators {
             let mut conn = coordinator.server.conn();
-            wait_for("the slots are settled", SETTLE, || {
+            wait_for("the slots are settled", || {
                 is_settled(&overview(&mut conn), nodes)
                     && matches!(conn.cmd(&probe), Value::Array(_))
             });
@@ -230,7 +226,7 @@ fn left(addr: &str, name: impl Fn(usize) -> String) -> Vec<(usize, u64)> {
     let mut list = |queue| {
         let (read, mut reply) = (format!("LRANGE {} 0 -1", name(queue)), Value::Null);
         // On a busy machine, a node may lose its lease for a moment.
-        wait_for("the queue is served", SETTLE, || {
+        wait_for("the queue is served", || {
             reply = conn.cmd(&read);
             matches!(reply, Value::Array(_))
         });
@@ -286,7 +282,7 @@ fn each_element_is_delivered_once_with_a_fixed_list() {
     let mark_all = |list: &FixedList| {
         for mut conn in list.coordinators.iter().map(|one| one.server.conn()) {
             let mut mark = |queue| conn.cmd(&format!("SET {} x", marker(queue))) == ok();
-            wait_for("all nodes are up", SETTLE, || (0..QUEUES).all(&mut mark));
+            wait_for("all nodes are up", || (0..QUEUES).all(&mut mark));
         }
     };
     mark_all(&list);

@@ -1,8 +1,6 @@
 //! A cluster that is ready will not move any slots.
 
-use crate::cluster::harness::{
-    AGREE, Cluster, Home, cluster_command, overview, shares, wait_settled,
-};
+use crate::cluster::harness::{Cluster, Home, cluster_command, overview, shares, wait_settled};
 use crate::util::{Conn, Server, Value, wait_for};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -93,9 +91,9 @@ fn the_first_slot_is_served_when_all_that_join_are_known() {
     std::thread::sleep(Duration::from_millis(300));
     let second = home.node(&[&authority.control], &[]);
     let mut conn = authority.server.conn();
-    wait_for("a slot is served", AGREE, || conn.cmd("SET key:0 0") == Value::Simple("OK".into()));
+    wait_for("a slot is served", || conn.cmd("SET key:0 0") == Value::Simple("OK".into()));
     let table = overview(&mut conn)["epoch"].clone();
-    wait_for("all slots are served", AGREE, || matches!(conn.cmd("DBSIZE"), Value::Int(_)));
+    wait_for("all slots are served", || matches!(conn.cmd("DBSIZE"), Value::Int(_)));
     store_keys(&mut conn);
     wait_settled(&authority.server, 2);
     std::thread::sleep(LATER);
@@ -115,11 +113,11 @@ fn the_status_says_what_is_yet_to_move() {
     std::fs::create_dir(&in_the_way).unwrap();
     let reply = cluster.nodes[0].server.conn().cmd("CONFIG SET maxmemory 300mb");
     assert_eq!(reply, Value::Simple("OK".into()));
-    wait_for("slots are to move", AGREE, || overview(&mut conn)["status"]["planned"] == 4096);
+    wait_for("slots are to move", || overview(&mut conn)["status"]["planned"] == 4096);
     let page = cluster_command(&["status", &cluster.authority().server.addr]);
     assert!(page.contains("4,096 slots to move"), "{page}");
     std::fs::remove_dir(&in_the_way).unwrap();
-    wait_for("the larger node has three times as many slots", AGREE, || {
+    wait_for("the larger node has three times as many slots", || {
         let told = overview(&mut conn);
         let mut slots: Vec<u64> = shares(&told).into_iter().map(|(_, slots)| slots).collect();
         slots.sort_unstable();
@@ -136,8 +134,8 @@ fn up_that_cannot_form_its_cluster_is_not_ready_and_can_be_stopped() {
     let mut command = crate::util::larder(&["up", "--port", "0", "--cluster-addr", "127.0.0.1:0"]);
     command.args(["--cluster-key-file", &home.key(), "--data-dir", &data]);
     let (mut server, lines) = Server::launch(&mut command);
-    wait_for("it says what is wrong", AGREE, || server.stderr().contains("table.json"));
-    wait_for("it says that it waits", AGREE, || {
+    wait_for("it says what is wrong", || server.stderr().contains("table.json"));
+    wait_for("it says that it waits", || {
         server.stderr().lines().any(|line| {
             ["WARN", "the cluster has not formed yet", "joined=0"]
                 .iter()

@@ -1,7 +1,7 @@
 //! `larder cluster rebalance`: slots whose keys cannot be copied stay on their node until they can.
 
 use super::gate::Gate;
-use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, overview, shares};
+use super::harness::{Cluster, Home, cluster_command, cluster_status, overview, shares};
 use crate::limits::connections::{limit_descriptors, next_descriptor};
 use crate::metrics::addrs;
 use crate::util::{Conn, Value, free_addr, http, larder, larder_of, noise, ok, terminal, wait_for};
@@ -30,7 +30,7 @@ fn slots_stay_until_their_keys_can_be_copied() {
     let addr = &*cluster.authority().server.addr;
     let mut conn = cluster.conn();
     let mut wait_for_slots = |wanted: [u64; 2]| {
-        wait_for("the slots are with their nodes", AGREE, || {
+        wait_for("the slots are with their nodes", || {
             let shares = shares(&overview(&mut conn));
             let slots = cluster.nodes.iter().filter_map(|node| {
                 shares.iter().find(|(id, _)| *id == node.id).map(|(_, slots)| *slots)
@@ -102,7 +102,7 @@ fn the_progress_of_a_move_is_shown() {
     let next =
         cluster.home.node(&[&cluster.authority().control], &["--cluster-announce", &announced]);
     let _gate = Gate::open_slow(&announced, &next.server.addr);
-    wait_for("keys are copied", AGREE, || sample("larder_cluster_copied_ratio").is_some());
+    wait_for("keys are copied", || sample("larder_cluster_copied_ratio").is_some());
     let (_, status) = cluster_status(&addr);
     assert!(status.contains(" % copied"), "{status}");
     let script = "$0 cluster rebalance $1 & read -r _; $0 client $1 flushall >/dev/null; wait $!";
@@ -111,7 +111,7 @@ fn the_progress_of_a_move_is_shown() {
     assert!(raw.contains(" % of their keys copied\x1b[K\r\x1b[K"), "drawn and erased: {raw:?}");
 
     cluster.wait_settled(2);
-    wait_for("the move is over", AGREE, || sample("larder_cluster_copied_ratio").is_none());
+    wait_for("the move is over", || sample("larder_cluster_copied_ratio").is_none());
 }
 
 #[test]

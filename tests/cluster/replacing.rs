@@ -1,7 +1,7 @@
 //! Scripts that replace coordinators, and do not pause between their steps.
 
 use super::group::wait_voters;
-use super::harness::{AGREE, Cluster, cluster_command};
+use super::harness::{Cluster, cluster_command};
 use crate::util::Value;
 use std::process::Command;
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn stop_together(mut cluster: Cluster, stopped: &[usize], voters: usize) {
     let pids = stopped.iter().map(|&one| cluster.coordinators[one].server.pid().to_string());
     assert!(Command::new("kill").args(pids).status().unwrap().success());
     for &one in stopped {
-        assert!(cluster.coordinators[one].server.wait_exit(AGREE).success());
+        assert!(cluster.coordinators[one].server.wait_exit().success());
     }
     cluster.coordinators.retain_mut(|one| one.server.alive());
     wait_voters(&cluster, voters, None);

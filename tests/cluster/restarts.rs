@@ -1,6 +1,6 @@
 //! Members that fail or restart while a node leaves.
 
-use super::harness::{AGREE, Cluster, shares};
+use super::harness::{Cluster, shares};
 use crate::util::{Value, larder, ok, wait_for};
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -17,7 +17,7 @@ fn start() -> (Cluster, Vec<String>) {
 
 /// Waits until the last node has left and this many remain. They must have its keys.
 fn assert_kept(cluster: &mut Cluster, nodes: usize, keys: &[String]) {
-    assert!(cluster.nodes[2].server.wait_exit(AGREE).success());
+    assert!(cluster.nodes[2].server.wait_exit().success());
     cluster.wait_settled(nodes);
     let found = cluster.conn().cmd(&format!("EXISTS {}", keys.join(" ")));
     assert_eq!(found, Value::Int(keys.len() as i64));
@@ -27,7 +27,7 @@ fn assert_kept(cluster: &mut Cluster, nodes: usize, keys: &[String]) {
 fn crash_during_a_drain(cluster: &mut Cluster) {
     cluster.nodes[0].server.freeze();
     cluster.nodes[2].server.signal("TERM");
-    wait_for("the second node has got its part of the slots", AGREE, || {
+    wait_for("the second node has got its part of the slots", || {
         shares(&cluster.authority().overview()).iter().any(|(_, slots)| *slots > 8000)
     });
     cluster.coordinators[0].server.kill();
@@ -75,7 +75,7 @@ fn leave_succeeds_if_the_node_is_started_again_at_once() {
     let addrs = [cluster.authority(), &cluster.nodes[2]].map(|one| one.server.addr.clone());
     for addr in addrs.iter().chain(&addrs) {
         let command = leave(&cluster, addr);
-        assert!(cluster.nodes[2].server.wait_exit(AGREE).success());
+        assert!(cluster.nodes[2].server.wait_exit().success());
         cluster.nodes[2].restart();
         let output = command.wait_with_output().unwrap();
         assert!(output.status.success(), "{output:?}");

@@ -1,7 +1,6 @@
 //! Commands that list keys or elements while slots move.
 
 use super::harness::{AGREE, Cluster, is_settled, overview};
-use super::moving::LEAVE;
 use crate::util::{Conn, Value};
 use std::collections::HashSet;
 use std::time::Instant;
@@ -35,7 +34,7 @@ fn a_scan_of_a_collection_misses_nothing_when_the_key_moves() {
     cluster.add_node();
     cluster.wait_settled(2);
     cluster.nodes[0].server.signal("TERM");
-    assert!(cluster.nodes[0].server.wait_exit(LEAVE).success());
+    assert!(cluster.nodes[0].server.wait_exit().success());
     cluster.wait_settled(1);
     for (scan, mut cursor, mut seen) in scans {
         while cursor != "0" {
@@ -85,7 +84,7 @@ fn a_scan_misses_no_key_when_slots_move() {
     };
     for leaving in [2, 0] {
         cluster.nodes[leaving].server.signal("TERM");
-        assert!(cluster.nodes[leaving].server.wait_exit(LEAVE).success());
+        assert!(cluster.nodes[leaving].server.wait_exit().success());
         cluster.wait_settled(2);
         finish_all("a node has left");
         cluster.add_node();

@@ -1,6 +1,6 @@
 //! The screens of cluster members: the pages of `larder cluster status` and `larder stats`, and those served over HTTP.
 
-use crate::cluster::harness::{AGREE, Home, Member, cluster_status};
+use crate::cluster::harness::{Home, Member, cluster_status};
 use crate::metrics::addrs;
 use crate::util::http::{Page, get};
 use crate::util::{larder, wait_for};
@@ -60,7 +60,7 @@ pub fn row(page: &str, first: &str) -> Vec<String> {
 /// Waits until a coordinator shows that `up` of `all` nodes are up.
 #[track_caller]
 pub fn wait_up(coordinator: &Member, up: usize, all: usize) {
-    wait_for(&format!("{up}/{all} up"), AGREE, || {
+    wait_for(&format!("{up}/{all} up"), || {
         row(&stats(coordinator), "total").get(1) == Some(&format!("{up}/{all}"))
     });
 }
@@ -68,7 +68,7 @@ pub fn wait_up(coordinator: &Member, up: usize, all: usize) {
 /// Waits until a coordinator's metrics show the node at this address as up, as down, or not at all.
 #[track_caller]
 pub fn wait_node_up(coordinator: &Member, addr: &str, up: Option<f64>) {
-    wait_for(&format!("larder_node_up of {addr}: {up:?}"), AGREE, || {
+    wait_for(&format!("larder_node_up of {addr}: {up:?}"), || {
         // If there are no samples at all, the replies of the nodes were late.
         let page = page(coordinator, "/metrics");
         let is_told = page.status == 200 && (up.is_some() || page.body.contains("larder_node_up{"));
@@ -88,7 +88,7 @@ pub fn state(coordinator: &Member, id: &str) -> Option<String> {
 #[track_caller]
 pub fn wait_code(member: &Member, code: i32) -> String {
     let mut last = (None, String::new());
-    wait_for(&format!("exit code {code}"), AGREE, || {
+    wait_for(&format!("exit code {code}"), || {
         last = cluster_status(&member.server.addr);
         last.0 == Some(code)
     });

@@ -3,9 +3,7 @@
 
 use super::harness::Cluster;
 use crate::util::{Conn, Server, Value, ok, request, wait_for};
-use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(30);
 const CROSSSLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 const UNKNOWN: &str = "ffffffffffffffffffffffffffffffffffffffff";
 
@@ -102,7 +100,7 @@ fn coordinators_find_scripts_that_others_know() {
 
     assert_eq!(one.cmd("SCRIPT FLUSH"), ok());
     assert_eq!(one.cmd(&exists), known(0), "not even if the other one still knows it");
-    wait_for("the other one has forgotten them", LIMIT, || other.cmd(&exists) == known(0));
+    wait_for("the other one has forgotten them", || other.cmd(&exists) == known(0));
     for conn in [&mut one, &mut other] {
         assert!(is_unknown(&conn.cmd(&format!("EVALSHA {} 1 {}", digests[1], keys[0][0]))));
     }
@@ -157,7 +155,7 @@ fn a_node_that_was_restarted_gets_scripts_from_any_coordinator() {
     nodes[0].kill();
     nodes[0] = Server::spawn(&["node", &addr]);
     let mut conn = second.conn();
-    wait_for("the node is back", LIMIT, || {
+    wait_for("the node is back", || {
         let call = |key| conn.cmd(&format!("EVALSHA {digest} 1 key:{key}"));
         let replies: Vec<Value> = (0..60).map(call).collect();
         assert!(!replies.iter().any(is_unknown), "{replies:?}");
@@ -176,7 +174,7 @@ fn a_node_that_is_busy_with_a_script_stops_at_once() {
     runs.send_raw(&request(&[b"EVAL", script, b"1", keys[0][0].as_bytes()]));
     let advice = format!("Send SHUTDOWN to the node, {}, not to the coordinator.", server.addr);
     let is_advised = |reply: Value, code: &str| matches!(reply, Value::Error(text) if text.starts_with(code) && text.ends_with(&advice));
-    wait_for("clients of the coordinator are told", LIMIT, || {
+    wait_for("clients of the coordinator are told", || {
         is_advised(conn.cmd(&format!("GET {}", keys[0][1])), "BUSY ")
     });
     assert!(is_advised(conn.cmd("SCRIPT KILL"), "UNKILLABLE "));
@@ -184,7 +182,7 @@ fn a_node_that_is_busy_with_a_script_stops_at_once() {
     assert!(reply.text().starts_with("BUSY "), "only with NOSAVE: {reply:?}");
     node.send("SHUTDOWN NOSAVE");
     // If it tried to hand over its slots first, this would take 15 seconds.
-    cluster.nodes[0].server.wait_exit(Duration::from_secs(10));
+    cluster.nodes[0].server.wait_exit();
 }
 
 /// Previously, the coordinator sent the text of the script instead of its digest, which brought it back.

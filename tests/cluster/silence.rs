@@ -1,7 +1,7 @@
 //! Slots wait for an owner that is silent.
 
 use super::group::wait_voters;
-use super::harness::{AGREE, Cluster, Member, cluster_status};
+use super::harness::{Cluster, Member, cluster_status};
 use super::screens::{Screens, page, wait_code};
 use super::standbys::{self, wait_in_sync};
 use crate::util::{Value, larder, ok, wait_for};
@@ -63,7 +63,7 @@ fn only_the_slots_of_a_silent_owner_wait_and_only_for_the_timeout() {
     let [silent, other] = [0, 1].map(|node| format!("GET {}", keys[node][0]));
     let began = Instant::now();
     cluster.nodes[0].server.freeze();
-    wait_for("the slots start empty", AGREE, || {
+    wait_for("the slots start empty", || {
         assert_eq!(conn.cmd(&other).text(), keys[1][0]);
         conn.cmd(&silent) == Value::Null
     });
@@ -96,11 +96,11 @@ fn all_screens_name_the_silent_owner_and_force_ends_the_wait() {
     silent.freeze();
     let wait = format!("8192 slots wait for the node at {}, which is silent. In 8", silent.addr);
     for coordinator in screens.coordinators() {
-        wait_for("the status says so", AGREE, || {
+        wait_for("the status says so", || {
             let (code, said) = cluster_status(&coordinator.server.addr);
             code == Some(3) && said.replace('\n', " ").contains(&wait)
         });
-        wait_for("the page", AGREE, || page(coordinator, "/page/live.json").body.contains(&wait));
+        wait_for("the page", || page(coordinator, "/page/live.json").body.contains(&wait));
     }
     let leave = |flags: &[&str]| {
         let mut command = larder(&["cluster", "leave", &silent.addr, &follower.server.addr]);

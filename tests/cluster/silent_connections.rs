@@ -1,7 +1,7 @@
 //! Silent connections to the port for members do not prevent others from joining.
 
-use crate::cluster::harness::{AGREE, Cluster};
-use crate::util::wait_for;
+use crate::cluster::harness::Cluster;
+use crate::util::{wait_for, wait_within};
 use std::io::{ErrorKind, Read};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Silence {
             }
         });
         let silence = Silence { thread: Some(thread), stop, opened };
-        wait_for("the connections", AGREE, || silence.opened.load(Relaxed) >= count);
+        wait_for("the connections", || silence.opened.load(Relaxed) >= count);
         silence
     }
 }
@@ -72,7 +72,7 @@ fn check(count: usize) {
     cluster.add_node();
     let id = cluster.nodes[1].id.clone();
     let authority = cluster.authority();
-    wait_for("the node is a member", JOIN, || {
+    wait_within("the node is a member", JOIN, || {
         authority.overview()["status"].to_string().contains(&id)
     });
     cluster.wait_settled(2);

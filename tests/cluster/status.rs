@@ -30,7 +30,7 @@ fn a_node_restarted_as_another_one_is_one_row_with_its_own_figures() {
     let mut conn = screens.follower.server.conn();
     (0..200).for_each(|number| drop(conn.cmd(&format!("SET key:{number} value"))));
     let (addr, id) = (screens.nodes[0].server.addr.clone(), screens.nodes[0].id.clone());
-    wait_for("each row has its keys", AGREE, || {
+    wait_for("each row has its keys", || {
         keys_shown(&cluster_status(&screens.follower.server.addr).1) == 200
     });
     screens.nodes[0].server.kill();
@@ -64,9 +64,7 @@ fn a_node_restarted_as_another_one_is_one_row_with_its_own_figures() {
     }
     for coordinator in screens.coordinators() {
         coordinator.wait_settled(2);
-        wait_for("the new one is up", AGREE, || {
-            state(coordinator, &next.id).as_deref() == Some("up")
-        });
+        wait_for("the new one is up", || state(coordinator, &next.id).as_deref() == Some("up"));
         wait_up(coordinator, 2, 2);
     }
 }
@@ -76,7 +74,7 @@ fn a_frozen_node_is_down_and_not_joining() {
     let screens = Screens::start(2, &[]);
     let node = &screens.nodes[0];
     node.server.freeze();
-    wait_for("its slots are with the other one", AGREE, || {
+    wait_for("its slots are with the other one", || {
         shares(&screens.follower.overview()).len() == 1
     });
     for coordinator in screens.coordinators() {
@@ -96,7 +94,7 @@ fn a_frozen_node_is_down_and_not_joining() {
     }
     node.server.thaw();
     for coordinator in screens.coordinators() {
-        wait_for("it is up again", AGREE, || state(coordinator, &node.id).as_deref() == Some("up"));
+        wait_for("it is up again", || state(coordinator, &node.id).as_deref() == Some("up"));
         wait_node_up(coordinator, &node.server.addr, Some(1.0));
     }
 }
@@ -105,7 +103,7 @@ fn a_frozen_node_is_down_and_not_joining() {
 fn without_a_node_no_slot_is_between_owners() {
     let home = Home::new();
     let authority = home.coordinator(&[], &METRICS);
-    wait_for("it says that there is no node", AGREE, || {
+    wait_for("it says that there is no node", || {
         wait_code(&authority, 3).starts_with("The cluster has no node: nothing is served.\n")
     });
     let page = wait_code(&authority, 3);
@@ -119,8 +117,8 @@ fn without_a_node_no_slot_is_between_owners() {
     authority.wait_settled(1);
     wait_code(&authority, 0);
     node.server.kill();
-    wait_for("its slots are nobody's", AGREE, || shares(&authority.overview()).is_empty());
-    wait_for("it says that none is up", AGREE, || {
+    wait_for("its slots are nobody's", || shares(&authority.overview()).is_empty());
+    wait_for("it says that none is up", || {
         let page = wait_code(&authority, 3);
         page.starts_with("No node of the cluster is up: nothing has been served since ")
     });
@@ -133,7 +131,7 @@ fn nodes_and_coordinators_that_are_down_are_counted_apart() {
     let mut cluster = Cluster::start_with(2, 1);
     cluster.nodes[0].server.kill();
     cluster.coordinators[1].server.kill();
-    wait_for("both are down", AGREE, || {
+    wait_for("both are down", || {
         let page = cluster_status(&cluster.authority().server.addr).1;
         page.contains("1/2 up") && page.contains("1 down, 1 coordinator down")
     });

@@ -1,7 +1,7 @@
 //! The ticket of a move can be used only once, and only by the process that the table names.
 
 use super::gate::Gate;
-use super::harness::{AGREE, Cluster, cluster_command};
+use super::harness::{Cluster, cluster_command};
 use crate::util::{Server, Value, free_addr, ok, prove, wait_for};
 use larder::cluster::{Secret, slot_of};
 use larder::membership::ClusterKey;
@@ -41,7 +41,7 @@ fn a_handover_that_is_repeated_after_a_restart_brings_no_old_values_back() {
     cluster.coordinators[0].server.thaw();
 
     let (mut conn, mut values) = (cluster.conn(), Value::Null);
-    wait_for("the slots are served", AGREE, || {
+    wait_for("the slots are served", || {
         values = conn.cmd(&format!("MGET {}", keys.join(" ")));
         !matches!(values, Value::Error(_))
     });
@@ -85,7 +85,7 @@ fn a_process_that_was_replaced_confirms_no_handover() {
     let _gate = Gate::open(&announced, &clone.addr);
     cluster_command(&["rebalance", &cluster.authority().server.addr]);
     let names = String::from_iter((0..1000).map(|number| format!(" small:{number}")));
-    wait_for("all keys are served", AGREE, || {
+    wait_for("all keys are served", || {
         cluster.conn().cmd(&format!("EXISTS{names}")) == Value::Int(1000)
     });
 }

@@ -3,7 +3,7 @@
 use super::screens::{
     Screens, count_logged, page, row, sample, state, stats, wait_code, wait_node_up, wait_up,
 };
-use crate::cluster::harness::{AGREE, Home, Member, cluster_command, overview};
+use crate::cluster::harness::{Home, Member, cluster_command, overview};
 use crate::metrics::addrs;
 use crate::util::http::get;
 use crate::util::{Server, larder, wait_for};
@@ -23,8 +23,8 @@ fn says_so(page: &str, authority: &Member) -> bool {
 #[track_caller]
 fn wait_well(member: &Member) {
     wait_code(member, 0);
-    wait_for("it is healthy", AGREE, || page(member, "/healthz").body == "ok\n");
-    wait_for("it serves", AGREE, || sample(member, "larder_cluster_serving") == Some(1.0));
+    wait_for("it is healthy", || page(member, "/healthz").body == "ok\n");
+    wait_for("it serves", || sample(member, "larder_cluster_serving") == Some(1.0));
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn screens_say_that_the_authority_is_frozen() {
     }
     authority.server.freeze();
     for member in [follower, &nodes[0], &nodes[1]] {
-        wait_for("the page says so first", AGREE, || says_so(&wait_code(member, 3), authority));
+        wait_for("the page says so first", || says_so(&wait_code(member, 3), authority));
         let health = page(member, "/healthz");
         assert_eq!(health.status, 503, "{health:?}");
         assert!(says_so(&health.body, authority), "{health:?}");
@@ -61,7 +61,7 @@ fn screens_say_that_the_authority_is_frozen() {
         wait_node_up(follower, &node.server.addr, Some(0.0));
         let info = follower.server.conn().cmd("INFO nodes").text();
         assert!(info.contains(&format!(":addr={},state=no-lease,", node.server.addr)), "{info}");
-        wait_for("it holds no lease", AGREE, || {
+        wait_for("it holds no lease", || {
             let words = self::row(&stats(follower), &node.server.addr);
             words.get(1..3).is_some_and(|words| words == ["no", "lease"])
         });
@@ -94,14 +94,14 @@ fn the_log_has_a_line_when_it_begins_and_one_when_it_ends() {
     let before = members(&screens);
     screens.authority.server.kill();
     let want: Vec<usize> = before.iter().map(|lines| lines + 1).collect();
-    wait_for("each has a line", AGREE, || members(&screens) == want);
+    wait_for("each has a line", || members(&screens) == want);
     // The message is not repeated in the log.
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(members(&screens), want);
     screens.authority.restart();
     screens.authority.wait_settled(2);
     for member in [&screens.follower, &screens.nodes[0], &screens.nodes[1]] {
-        wait_for("it says that it is over", AGREE, || {
+        wait_for("it says that it is over", || {
             // On a busy machine, another lease may expire.
             resumed(member) > 0 && resumed(member) == stopped(member)
         });

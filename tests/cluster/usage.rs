@@ -2,7 +2,6 @@
 //! ones.
 
 use super::harness::{Cluster, Home};
-use super::moving::LEAVE;
 use crate::util::{Conn, Value, ok, request};
 use std::time::Instant;
 
@@ -64,7 +63,7 @@ fn assert_kept(policy: &str, option: &str, usage: [i64; 2], kept: i64) {
     assert_eq!(count(&mut conn), [KEYS as i64 / 2; 2], "there is room for all of them");
     let mut node = cluster.nodes.remove(0);
     node.server.signal("TERM");
-    assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+    assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
     cluster.wait_settled(1);
 
     let [used, unused] = count(&mut conn);
@@ -110,7 +109,7 @@ fn keys_of_all_ages_are_merged_with_those_of_the_next_owner() {
     }
     let mut node = cluster.nodes.remove(0);
     node.server.signal("TERM");
-    assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+    assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
     cluster.wait_settled(1);
 
     let kept = |class: usize| {

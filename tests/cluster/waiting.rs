@@ -19,7 +19,7 @@ fn wait_at(node: &Server, coordinator: &Server, count: usize) -> Vec<Conn> {
     let before = calls(node, "larder|await");
     let mut conns: Vec<Conn> = (0..count).map(|_| coordinator.conn()).collect();
     conns.iter_mut().for_each(|conn| conn.send("BLPOP queue 0"));
-    wait_for("all wait", LONG, || calls(node, "larder|await") == before + count);
+    wait_for("all wait", || calls(node, "larder|await") == before + count);
     conns
 }
 
@@ -31,7 +31,7 @@ fn an_element_wakes_one_client() {
     assert_eq!(calls(&node, "blpop"), 200);
     let mut producer = node.conn();
     (0..20).for_each(|number| producer.send(&format!("RPUSH queue {number}")));
-    wait_for("all are popped", LONG, || {
+    wait_for("all are popped", || {
         conns.retain_mut(|conn| conn.try_read(Duration::from_millis(1)).is_none());
         conns.len() == 180
     });
@@ -72,7 +72,7 @@ fn a_refused_registration_is_repeated() {
     });
     let coordinator = Server::spawn(&["coordinator", "127.0.0.1:0", &node]);
     let mut conn = coordinator.conn();
-    wait_for("the node is up", LONG, || conn.cmd("SET a 1") == Value::Simple("OK".into()));
+    wait_for("the node is up", || conn.cmd("SET a 1") == Value::Simple("OK".into()));
     let got = conn.cmd("BLPOP queue 0");
     assert_eq!(got, Value::Array(["queue", "a"].map(|text| Value::Bulk(text.into())).into()));
 }
@@ -94,7 +94,7 @@ fn read_from_both(coordinator: &Server) -> Conn {
     let mut conn = coordinator.conn();
     conn.send(&format!("XREAD BLOCK 0 STREAMS{streams}{}", " $".repeat(10)));
     let mut other = coordinator.conn();
-    wait_for("it waits", LONG, || other.cmd("CLIENT LIST").text().contains("flags=b"));
+    wait_for("it waits", || other.cmd("CLIENT LIST").text().contains("flags=b"));
     conn
 }
 
@@ -115,10 +115,10 @@ fn a_busy_node_does_not_hide_the_entries_of_another() {
     let coordinator = Server::coordinator(&nodes.each_ref(), &[]);
     let (keys, mut conn) = (crate::util::keys(&coordinator, &nodes), coordinator.conn());
     conn.send(&format!("XREAD BLOCK 0 STREAMS {} $ $", keys.join(" ")));
-    wait_for("it waits", LONG, || nodes.iter().all(|node| calls(node, "larder|await") == 1));
+    wait_for("it waits", || nodes.iter().all(|node| calls(node, "larder|await") == 1));
     let mut runs = nodes[0].conn();
     runs.send_raw(&crate::util::request(&[b"EVAL", b"while true do end", b"0"]));
-    wait_for("it is busy", LONG, || nodes[0].conn().cmd("STRLEN x") != Value::Int(0));
+    wait_for("it is busy", || nodes[0].conn().cmd("STRLEN x") != Value::Int(0));
     nodes[1].conn().cmd(&format!("XADD {} 7-1 f v", keys[1]));
     let got = format!("{:?}", conn.try_read(LONG));
     nodes[0].conn().cmd("SCRIPT KILL");
@@ -154,14 +154,14 @@ fn readers_of_streams_share_connections() {
         conns.iter_mut().for_each(|conn| conn.send(line));
         conns
     });
-    wait_for("all wait", LONG, || calls(&node, "larder|await") == 400);
+    wait_for("all wait", || calls(&node, "larder|await") == 400);
     // More entries at once than a node counts one by one.
     let entries: String = (1..=40).map(|id| format!("XADD stream {id}-1 f v\r\n")).collect();
     producer.send_raw(format!("MULTI\r\n{entries}EXEC\r\n").as_bytes());
     for conn in &mut readers {
         assert_eq!(conn.read().items()[0].items()[1].items().len(), 40);
     }
-    wait_for("all are delivered", LONG, || {
+    wait_for("all are delivered", || {
         consumers.retain_mut(|conn| conn.try_read(Duration::from_millis(1)).is_none());
         consumers.len() == 160
     });
@@ -180,7 +180,7 @@ fn consumers_may_wait_at_a_redis_server() {
     {
         let (tried, asked) = (calls(&node, "xreadgroup"), calls(&node, "xinfo|groups"));
         conn.send("XREADGROUP GROUP group me BLOCK 0 STREAMS stream >");
-        wait_for("the coordinator asks", LONG, || calls(&node, "xinfo|groups") >= asked + 3);
+        wait_for("the coordinator asks", || calls(&node, "xinfo|groups") >= asked + 3);
         assert_eq!(calls(&node, "xreadgroup"), tried + 1);
         producer.cmd(line);
         let got = format!("{:?}", conn.try_read(LONG));
@@ -197,12 +197,12 @@ fn clients_of_a_redis_server_do_not_ask_one_by_one() {
     for conn in &mut conns {
         conn.send("BLPOP queue other 0");
     }
-    wait_for("all have tried", LONG, || calls(&node, "blpop") >= 100);
+    wait_for("all have tried", || calls(&node, "blpop") >= 100);
     let before = calls(&node, "llen");
-    wait_for("the coordinator asks", LONG, || calls(&node, "llen") >= before + 6);
+    wait_for("the coordinator asks", || calls(&node, "llen") >= before + 6);
     assert_eq!(calls(&node, "blpop"), 100);
     node.conn().cmd("RPUSH queue a b");
-    wait_for("two are served", LONG, || {
+    wait_for("two are served", || {
         conns.retain_mut(|conn| conn.try_read(Duration::from_millis(1)).is_none());
         conns.len() == 48
     });
@@ -218,7 +218,7 @@ fn a_blocking_request_is_not_overtaken() {
     let coordinator = Server::coordinator(&[&node], &["--workers", "1"]);
     let (mut first, mut second) = (coordinator.conn(), coordinator.conn());
     // A coordinator may still read a connection that it has just served before all others, so allow some tries.
-    wait_for("the first client gets the element", LONG, || {
+    wait_for("the first client gets the element", || {
         first.cmd("PING");
         second.cmd("PING");
         node.conn().cmd("RPUSH queue element");

@@ -79,7 +79,7 @@ pub fn check(conn: &mut Conn) {
     assert_eq!(conn.cmd("ZCARD big").int(), 5000);
     assert!((4990..5300).contains(&conn.cmd("OBJECT IDLETIME {big}idle").int()));
     assert_eq!(conn.cmd("FCALL seven 1 big").int(), 7);
-    wait_for("the coordinator lists it", AGREE, || conn.cmd("FUNCTION LIST").items().len() == 1);
+    wait_for("the coordinator lists it", || conn.cmd("FUNCTION LIST").items().len() == 1);
 }
 
 /// Increments a counter until that fails. Returns the last value that was acknowledged.
@@ -106,7 +106,7 @@ fn check_counter(conn: &mut Conn, acknowledged: i64) {
 #[track_caller]
 pub fn wait_ended(cluster: &mut Cluster) {
     for member in cluster.nodes.iter_mut().chain(&mut cluster.coordinators) {
-        assert!(member.server.wait_exit(AGREE).success(), "{}", member.server.stderr());
+        assert!(member.server.wait_exit().success(), "{}", member.server.stderr());
     }
 }
 
@@ -159,7 +159,7 @@ fn a_stop_during_a_move_loses_nothing() {
     add_node(&mut cluster);
     // The copy cannot end meanwhile.
     assert_eq!(cluster.nodes[1].server.conn().cmd("CLIENT PAUSE 3000 WRITE"), ok());
-    wait_for("it joins", AGREE, || cluster.authority().overview()["nodes"][1].is_array());
+    wait_for("it joins", || cluster.authority().overview()["nodes"][1].is_array());
     stop(&mut cluster);
     restart(&mut cluster);
     check(&mut cluster.conn());
@@ -174,7 +174,7 @@ fn parked_slots_await_a_late_node_which_then_brings_no_old_value() {
     // A crash after loading costs nothing.
     for crashes in [true, false] {
         cluster.coordinators[0].restart();
-        wait_for("it has its table", AGREE, || cluster.authority().overview()["epoch"] != 0);
+        wait_for("it has its table", || cluster.authority().overview()["epoch"] != 0);
         assert_ne!(cluster.conn().cmd("FUNCTION FLUSH"), ok());
         cluster.nodes[0].restart();
         cluster.nodes[0].wait_logged(&["snapshot loaded"]);
@@ -184,7 +184,7 @@ fn parked_slots_await_a_late_node_which_then_brings_no_old_value() {
         }
     }
     let missing = format!("Start {}", cluster.nodes[1].server.addr);
-    wait_for("the status names the node", AGREE, || {
+    wait_for("the status names the node", || {
         let (code, said) = cluster_status(&cluster.authority().server.addr);
         code == Some(3) && said.contains(&missing)
     });
@@ -228,12 +228,12 @@ fn a_late_node_is_awaited_and_then_brings_no_old_value() {
     assert_ne!(cluster.conn().cmd("FUNCTION FLUSH"), ok());
     cluster.nodes[0].restart();
     let (late, mut conn) = (cluster.nodes[1].server.addr.clone(), cluster.conn());
-    wait_for("the status names the node", AGREE, || {
+    wait_for("the status names the node", || {
         let (code, said) = cluster_status(&cluster.authority().server.addr);
         code == Some(3) && said.replace('\n', " ").contains(&format!("{late}, which may return"))
     });
     let request = format!("GET {}", kept[0].text());
-    wait_for("the other one serves", AGREE, || conn.cmd(&request).text() == "old");
+    wait_for("the other one serves", || conn.cmd(&request).text() == "old");
     assert_ne!(conn.cmd("FLUSHALL"), ok());
     assert_eq!(conn.cmd("CONFIG SET resume-timeout 0"), ok());
     cluster.wait_settled(1);
@@ -253,11 +253,11 @@ fn a_library_that_is_deleted_while_a_node_is_away_does_not_return() {
     cluster.coordinators[0].restart();
     cluster.nodes[0].restart();
     let mut conn = cluster.conn();
-    wait_for("it is deleted", AGREE, || conn.cmd("FUNCTION DELETE lib") == ok());
+    wait_for("it is deleted", || conn.cmd("FUNCTION DELETE lib") == ok());
     cluster.nodes[1].restart();
     cluster.wait_settled(2);
     for mut conn in cluster.nodes.iter().map(|node| node.server.conn()).chain([conn]) {
-        wait_for("nobody has it", AGREE, || conn.cmd("FUNCTION LIST").items().is_empty());
+        wait_for("nobody has it", || conn.cmd("FUNCTION LIST").items().is_empty());
     }
 }
 
@@ -300,7 +300,7 @@ fn at_level_1_a_node_with_nobody_to_take_its_keys_sets_them_aside() {
     cluster.coordinators[0].server.kill();
     cluster.nodes.iter().for_each(|node| node.server.signal("TERM"));
     for node in &mut cluster.nodes {
-        assert_eq!(node.server.wait_exit(AGREE).code(), Some(1));
+        assert_eq!(node.server.wait_exit().code(), Some(1));
     }
     assert_eq!(saved(&cluster, "unloaded.snapshot"), KEYS);
 }
@@ -310,7 +310,7 @@ fn a_save_that_succeeds_during_a_join_has_all_keys() {
     let mut cluster = start(2, 0);
     add_node(&mut cluster);
     let mut conn = cluster.conn();
-    wait_for("a save after the join", 3 * AGREE, || {
+    wait_for("a save after the join", || {
         let has_keys = cluster.nodes[2].server.conn().cmd("DBSIZE") != Value::Int(0);
         let is_saved = conn.cmd("SAVE") == ok();
         assert!(!is_saved || saved(&cluster, "latest.snapshot") == KEYS);

@@ -1,7 +1,7 @@
 //! What status, health page, metrics and alerts say about a cluster that needs attention.
 
 use super::group::wait_voters;
-use super::harness::{AGREE, Cluster, Home, Member};
+use super::harness::{Cluster, Home, Member};
 use super::screens::{METRICS, Screens, page, state, wait_node_up};
 use crate::metrics::addrs;
 use crate::util::http::get;
@@ -12,7 +12,7 @@ use std::process::Command;
 #[track_caller]
 fn wait_warned(server: &Server, kind: &str, text: &str) {
     let (addr, metric) = (&addrs(server)[0], format!("larder_warning{{kind=\"{kind}\"}}"));
-    wait_for(text, AGREE, || {
+    wait_for(text, || {
         let health = get(addr, "/healthz");
         health.status == 200
             && health.body.lines().any(|line| line.starts_with("degraded: ") && line.contains(text))
@@ -23,7 +23,7 @@ fn wait_warned(server: &Server, kind: &str, text: &str) {
 #[track_caller]
 fn wait_well(server: &Server, kind: &str) {
     let (addr, metric) = (&addrs(server)[0], format!("larder_warning{{kind=\"{kind}\"}}"));
-    wait_for("no warning", AGREE, || {
+    wait_for("no warning", || {
         get(addr, "/healthz").body == "ok\n" && get(addr, "/metrics").sample(&metric) == Some(0.0)
     });
 }
@@ -32,7 +32,7 @@ fn wait_well(server: &Server, kind: &str) {
 #[track_caller]
 fn wait_status(member: &Member, password: Option<&str>, code: i32, text: &str) -> String {
     let mut page = String::new();
-    wait_for(text, AGREE, || {
+    wait_for(text, || {
         let mut command = larder(&["cluster", "status", &member.server.addr]);
         let output = command.envs(password.map(|it| ("LARDER_PASSWORD", it))).output().unwrap();
         page = String::from_utf8(output.stdout).unwrap().replace('\n', " ");
@@ -66,7 +66,7 @@ fn nodes_with_different_policies() {
     for coordinator in screens.coordinators() {
         wait_warned(&coordinator.server, "mixed_policies", &text);
         wait_status(coordinator, None, 0, &text);
-        wait_for("programs see it", AGREE, || {
+        wait_for("programs see it", || {
             coordinator.overview()["warnings"][0]["kind"] == "mixed_policies"
         });
     }
@@ -112,7 +112,7 @@ fn a_wrong_key_or_port() {
             let text = format!("--join {join}: {reason}");
             let shown = wait_status(&member, None, 3, &text);
             assert!(!shown.contains("start them"), "{shown}");
-            wait_for("the health page says so", AGREE, || {
+            wait_for("the health page says so", || {
                 let health = page(&member, "/healthz");
                 health.status == 503 && health.body.matches(&text).count() == 1
             });
@@ -138,7 +138,7 @@ fn a_killed_node_is_not_down_after_its_replacement_has_left() {
     screens.authority.wait_settled(2);
     assert!(node.server.terminate().success());
     for coordinator in screens.coordinators() {
-        wait_for("it has left", AGREE, || state(coordinator, &node.id).is_none());
+        wait_for("it has left", || state(coordinator, &node.id).is_none());
         wait_node_up(coordinator, &node.server.addr, None);
         assert_eq!(state(coordinator, &killed), None);
     }

@@ -41,7 +41,7 @@ fn are_counted(cx: &mut Cx) {
     let (mut waits, mut other) = (own.server().conn(), own.server().conn());
     waits.send("BLPOP a 0");
     let mut shows = |count| {
-        wait_for("INFO counts who waits", Duration::from_secs(10), || {
+        wait_for("INFO counts who waits", || {
             other.cmd("INFO clients").text().contains(&format!("blocked_clients:{count}\r"))
         });
     };
@@ -58,7 +58,7 @@ fn many_keys(cx: &mut Cx) {
         let field = line.split(' ').find_map(|field| field.strip_prefix("tot-mem="));
         field.and_then(|number| number.parse::<u64>().ok()).unwrap_or(0)
     };
-    wait_for("its memory is counted", Duration::from_secs(10), || {
+    wait_for("its memory is counted", || {
         let list = cx.get("CLIENT LIST").text();
         list.lines().any(|line| line.contains(" cmd=blpop ") && memory(line) > 300_000)
     });
@@ -192,7 +192,7 @@ fn timeouts(cx: &mut Cx) {
         "XREAD BLOCK 50 STREAMS {t}a 0",
     ] {
         // On a busy machine, any single reply may be late.
-        wait_for(&format!("{line} ends in time"), Duration::from_secs(10), || {
+        wait_for(&format!("{line} ends in time"), || {
             let begin = Instant::now();
             cx.nil_array(line);
             let took = begin.elapsed();
@@ -212,7 +212,7 @@ fn waiting_is_no_latency(cx: &mut Cx) {
     let own = cx.fresh(&[]);
     let (mut waits, mut other) = (own.server().conn(), own.server().conn());
     waits.send("BLPOP a 0");
-    wait_for("the client is blocked", Duration::from_secs(10), || {
+    wait_for("the client is blocked", || {
         other.cmd("INFO clients").text().contains("blocked_clients:1\r")
     });
     std::thread::sleep(BLOCKED);
@@ -452,7 +452,7 @@ fn groups_of_streams(cx: &mut Cx) {
     disconnect([left]);
     cx.bulk("XADD {t}s 3-1 a 1", "3-1");
     // Two workers of a coordinator may read in either order.
-    wait_for("3-1", Duration::from_secs(10), || cx.get("XPENDING {t}s g").items()[0].int() == 3);
+    wait_for("3-1", || cx.get("XPENDING {t}s g").items()[0].int() == 3);
     cx.bulk("XADD {t}s 4-1 a 1", "4-1");
     for (conn, id) in
         [(&mut first, "3-1"), (&mut other, "3-1"), (&mut second, "4-1"), (&mut reader, "3-1")]
@@ -488,9 +488,7 @@ fn groups_of_streams(cx: &mut Cx) {
         let (mut waits, mut other) = (own.server().conn(), own.server().conn());
         waits.cmd("XGROUP CREATE s g $ MKSTREAM");
         waits.send("XREADGROUP GROUP g one BLOCK 0 STREAMS s >");
-        wait_for("it waits", Duration::from_secs(5), || {
-            other.cmd("CLIENT LIST").text().contains("flags=b")
-        });
+        wait_for("it waits", || other.cmd("CLIENT LIST").text().contains("flags=b"));
         other.cmd(flush);
         let got = waits.read();
         cx.check(got == gone("s"), flush, got);

@@ -157,7 +157,7 @@ fn busy(cx: &mut Cx) {
         "local function f() for i=1,10 do pcall(coroutine.wrap(f)) end end f()",
     ] {
         let mut runs = begin(cx, script);
-        wait_for("others are told", Duration::from_secs(10), || is_busy(&cx.get("GET {t}b")));
+        wait_for("others are told", || is_busy(&cx.get("GET {t}b")));
         let mut other = cx.connect();
         let got = other.cmd(&cx.key("GET {t}b"));
         cx.check(is_busy(&got), "GET of a new client", got);
@@ -178,7 +178,7 @@ fn busy_after_writing(cx: &mut Cx) {
     cx.ok("CONFIG SET lua-time-limit 50");
     let script = format!("redis.call('set',KEYS[1],1) {} return 7", spin(3000));
     let mut runs = begin(cx, &script);
-    wait_for("others are told", Duration::from_secs(10), || is_busy(&cx.get("GET {t}b")));
+    wait_for("others are told", || is_busy(&cx.get("GET {t}b")));
     let got = cx.get("SCRIPT KILL");
     cx.check(
         got.text().starts_with("UNKILLABLE Sorry the script already executed write"),
@@ -192,7 +192,7 @@ fn busy_after_writing(cx: &mut Cx) {
         return;
     }
     let mut runs = begin(cx, "redis.call('set',KEYS[1],2) while true do end");
-    wait_for("others are told", Duration::from_secs(10), || is_busy(&cx.get("GET {t}b")));
+    wait_for("others are told", || is_busy(&cx.get("GET {t}b")));
     let start = Instant::now();
     cx.conn.send("SHUTDOWN NOSAVE");
     let is_closed = cx.conn.closed();

@@ -131,7 +131,7 @@ fn list(cx: &mut Cx) {
     );
     drop(other);
     let me = id.to_string();
-    wait_for("a closed connection leaves the list", Duration::from_secs(5), || {
+    wait_for("a closed connection leaves the list", || {
         let text = cx.conn.cmd(&format!("CLIENT LIST ID {me} {other_id}")).text();
         text.lines().count() == 1
     });
@@ -209,7 +209,7 @@ fn kill_many(cx: &mut Cx) {
 fn kill_old(cx: &mut Cx) {
     let (mut conn, _, id) = victim(cx);
     let mut age = 0;
-    wait_for("the client is a second old", Duration::from_secs(10), || {
+    wait_for("the client is a second old", || {
         let line = cx.get(&format!("CLIENT LIST ID {id}")).text();
         age = field(&line, "age").and_then(|age| age.parse().ok()).unwrap_or(0);
         age > 0
@@ -310,7 +310,7 @@ fn help(cx: &mut Cx) {
 /// Waits until this number of clients is blocked.
 fn waits(cx: &mut Cx, count: usize) {
     let line = format!("blocked_clients:{count}\r\n");
-    wait_for(&line, Duration::from_secs(10), || cx.get("INFO clients").text().contains(&line));
+    wait_for(&line, || cx.get("INFO clients").text().contains(&line));
 }
 
 /// After a pause, the requests of a client that has disconnected are not executed.

@@ -3,9 +3,7 @@
 use super::{Cluster, Value, bulk, simple};
 use crate::util::{Conn, Server, introduce, wait_for};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(5);
 const SUBCOMMANDS: &str = "<subcommand> [<arg> [value] [opt] ...]. Subcommands are:";
 const CROSSSLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 
@@ -212,7 +210,7 @@ fn different_tables_are_refused() {
     assert!(refused.starts_with("ERR coordinator first:1 "), "{refused}");
     assert!(refused.contains("coordinator third:1"), "{refused}");
     drop((first, second));
-    wait_for("the table of coordinators that are gone is forgotten", LIMIT, || {
+    wait_for("the table of coordinators that are gone is forgotten", || {
         third.cmd("LARDER TABLE bbbb") == simple("OK")
     });
     let arity =

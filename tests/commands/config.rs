@@ -332,7 +332,5 @@ fn loglevel_takes_effect_at_run_time() {
     assert_eq!(set(&mut up.conn(), "loglevel", "notice"), "OK");
     let mut node = Conn::tcp(&up.nodes[0]);
     node.send("SHUTDOWN NOW");
-    crate::util::wait_for("a line at INFO", std::time::Duration::from_secs(10), || {
-        up.stderr().contains("SHUTDOWN: stopping")
-    });
+    crate::util::wait_for("a line at INFO", || up.stderr().contains("SHUTDOWN: stopping"));
 }

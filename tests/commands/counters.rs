@@ -2,7 +2,6 @@
 
 use crate::util::{Conn, Server, Value, wait_for};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// Starts a coordinator over two nodes that refuse writes when they are full.
 fn cluster() -> (Server, Vec<Server>) {
@@ -131,7 +130,7 @@ fn client_list_shows_what_buffers_hold() {
             word.and_then(|word| word.split_once('=')).unwrap().1.parse::<i64>().unwrap()
         };
         let mut shows = |what: &str, fields: &[(&str, i64)]| {
-            wait_for(what, Duration::from_secs(10), || {
+            wait_for(what, || {
                 let line = watcher.cmd(&format!("CLIENT LIST ID {id}")).text();
                 fields.iter().all(|&(name, least)| {
                     let value = field(&line, name);

@@ -59,7 +59,7 @@ fn waiting_for_a_swap(cx: &mut Cx) {
     assert_eq!(other.cmd("SELECT 2"), simple("OK"));
     assert_eq!(other.cmd(&cx.key("RPUSH {p}l x")), super::Value::Int(1));
     let waits = |conn: &mut crate::util::Conn| conn.cmd("CLIENT LIST").text().contains("cmd=blpop");
-    crate::util::wait_for("it waits", std::time::Duration::from_secs(5), || waits(&mut other));
+    crate::util::wait_for("it waits", || waits(&mut other));
     assert_eq!(other.cmd("SWAPDB 0 2"), simple("OK"));
     let got = cx.conn.read();
     let want = cx.translate(bulks(&["{p}l", "x"]));

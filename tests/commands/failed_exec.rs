@@ -70,7 +70,7 @@ fn an_exec_that_needs_a_node_which_is_down_changes_nothing() {
     nodes[1].kill();
     let mut conn = coordinator.conn();
     let get = format!("GET {}", keys[1]);
-    crate::util::wait_for("the node is known to be down", Duration::from_secs(10), || {
+    crate::util::wait_for("the node is known to be down", || {
         conn.cmd(&get) == Value::Error(DOWN.to_owned())
     });
     nothing_changes(&coordinator, &get, |exec| *exec == Value::Error(DOWN.to_owned()));
@@ -92,7 +92,7 @@ fn an_exec_that_a_frozen_node_does_not_answer_changes_nothing_here() {
     nodes[1].freeze();
     let get = format!("GET {}", keys[1]);
     for change in ["SELECT 3", "CLIENT REPLY OFF", "CLIENT SETNAME renamed"] {
-        crate::util::wait_for("the node is thought to be up", Duration::from_secs(10), || {
+        crate::util::wait_for("the node is thought to be up", || {
             nodes[1].thaw();
             let up = conn.cmd(&get) == Value::Null;
             nodes[1].freeze();
@@ -177,7 +177,7 @@ fn an_exec_that_succeeds_changes_what_comes_behind() {
         ];
         lines.iter().for_each(|line| conn.send(line));
         let mut replies = String::new();
-        crate::util::wait_for("all replies", Duration::from_secs(10), || {
+        crate::util::wait_for("all replies", || {
             let (bytes, _) = conn.drain_raw(Duration::from_millis(50));
             replies += &String::from_utf8(bytes).unwrap();
             // The replies to the GET of the last line, after that of the transaction.

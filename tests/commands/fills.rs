@@ -6,7 +6,6 @@ use crate::util::fills::{
     ask, assert_replaced, counter, fill, hit, next_holder, take, token, wait_blocked, waiters,
 };
 use crate::util::{Server, http, larder, ok, wait_for};
-use std::time::Duration;
 
 cases!(run_private: one_fills, errors, deletions_pass_the_lease_on, writes_serve_all, other_commands_leave_it, holders_are_replaced, refresh, in_transactions, permissions, tracked);
 
@@ -139,7 +138,7 @@ fn refresh(cx: &mut Cx) {
     // The lease outlasts the value.
     cx.ok("SET k old PX 100");
     let token = cx.get(due).items()[1].text();
-    wait_for("the key expires", Duration::from_secs(30), || cx.get("EXISTS k").int() == 0);
+    wait_for("the key expires", || cx.get("EXISTS k").int() == 0);
     let mut waiting = waiters(cx.server, "k", 1);
     assert!(fill(&mut cx.conn, "k", &token, "new"));
     assert_eq!(waiting[0].read(), hit("new"));
@@ -218,7 +217,7 @@ fn leases_are_counted() {
          LEASESET c {c} v;LEASEGET d 1"
     );
     lines.split(';').for_each(|line| drop(conn.cmd(line)));
-    wait_for("a lease expires", Duration::from_secs(30), || counter(&node, "expired") == 1);
+    wait_for("a lease expires", || counter(&node, "expired") == 1);
     for name in ["held", "refreshes", "contended", "refused", "filled", "dropped", "voided"] {
         assert_eq!(counter(&coordinator, name), 1, "{name}");
     }

@@ -182,7 +182,6 @@ fn busy(cx: &mut Cx) {
         "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.";
     crate::util::wait_for(
         "others are told",
-        std::time::Duration::from_secs(10),
         || matches!(cx.get("GET {t}a"), Value::Error(text) if text.starts_with(busy)),
     );
     let got = cx.get("SCRIPT KILL");

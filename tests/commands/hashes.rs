@@ -233,7 +233,7 @@ fn fields_that_nobody_reads_expire(cx: &mut Cx) {
     // The expired fields are removed soon after, and with the last one the key.
     let lines = [("EXISTS {p}b", 0), ("HLEN {p}a", 1)].map(|(line, want)| (cx.key(line), want));
     let mut conn = cx.connect();
-    crate::util::wait_for("fields are removed", Duration::from_secs(5), || {
+    crate::util::wait_for("fields are removed", || {
         lines.iter().all(|(line, want)| conn.cmd(line) == Value::Int(*want))
     });
 }

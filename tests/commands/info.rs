@@ -4,7 +4,6 @@ use super::Cluster;
 use crate::tools::on_both;
 use crate::util::{Server, Value, request, wait_for};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 type Fields = BTreeMap<String, String>;
 
@@ -128,7 +127,7 @@ fn buffers_of_clients() {
         let half = &request(&[b"SET", b"k", &[b'x'; 50_000]])[..40_000];
         conn.send_raw(&[&request(&[b"PING"]), half].concat());
         assert_eq!(conn.read(), Value::Simple("PONG".into()));
-        wait_for("half a request is seen", Duration::from_secs(5), || {
+        wait_for("half a request is seen", || {
             let fields = info(server, "everything");
             let least = number(&fields, "client_recent_max_input_buffer");
             least > 30_000 && number(&fields, "mem_clients_normal") >= least
@@ -146,7 +145,7 @@ fn counters_of_clients_and_fields() {
         conn.cmd("HPEXPIRE h 1 FIELDS 1 a");
         conn.cmd("CONFIG SET client-query-buffer-limit 1mb");
         long.send_raw(&request(&[b"SET", b"k", &[b'x'; 3 << 20]])[..2 << 20]);
-        wait_for("all are counted", Duration::from_secs(5), || {
+        wait_for("all are counted", || {
             let fields = info(server, "everything");
             [
                 "pubsub_clients",
@@ -176,10 +175,8 @@ fn entries_that_are_moved_count_as_defragmented() {
         conn.cmd(&format!("DEL {}", batch[1..].join(" ")));
     }
     let hits = |server: &Server| number(&info(server, "stats"), "active_defrag_hits");
-    wait_for("entries are moved together", Duration::from_secs(10), || {
-        hits(&cluster.coordinator) > 0
-    });
-    wait_for("the coordinator's is the sum", Duration::from_secs(5), || {
+    wait_for("entries are moved together", || hits(&cluster.coordinator) > 0);
+    wait_for("the coordinator's is the sum", || {
         cluster.nodes.iter().map(hits).sum::<i64>() == hits(&cluster.coordinator)
     });
 }

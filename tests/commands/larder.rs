@@ -91,10 +91,7 @@ fn imports(cx: &mut Cx) {
     cx.error("LARDER APPLY k t 1000 LARDER PIECE k 1 x MORE", missing);
     cx.error("LARDER APPLY k t 1000 LARDER PIECE k 0 x LAST 0 0", "ERR Bad data format");
     assert!(!cx.get("LARDER INTAKE t END").items().is_empty());
-    let limit = std::time::Duration::from_secs(20);
-    crate::util::wait_for("the overdue key is removed", limit, || {
-        cx.get("DBSIZE") == Value::Int(0)
-    });
+    crate::util::wait_for("the overdue key is removed", || cx.get("DBSIZE") == Value::Int(0));
 }
 
 /// The commands with which coordinators wait for keys on behalf of their clients.

@@ -2,7 +2,7 @@
 
 use super::{Cx, Role, Value, bulk, cases, oracle};
 use crate::util::wait_for;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 cases!(run_private: spikes, graph, only_while_wanted, cycles, histogram, tracking, doctor, errors);
 
@@ -48,7 +48,7 @@ fn spikes(cx: &mut Cx) {
     let began = now_s();
     cx.ok("DEBUG SLEEP 0.4");
     // The next event must be in another second.
-    wait_for("the next second", Duration::from_secs(3), || now_s() >= began + 2);
+    wait_for("the next second", || now_s() >= began + 2);
     cx.ok("DEBUG SLEEP 0.06");
     cx.ok("SET {t}a 1");
     let all = latest(cx);

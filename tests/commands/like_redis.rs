@@ -31,9 +31,7 @@ fn raw(server: &Server, bytes: &[u8]) -> Vec<u8> {
 fn reset_is_answered_and_an_empty_request_uses_up_a_skip() {
     let (node, redis) = both();
     let coordinator = Server::coordinator(&[&node], &[]);
-    wait_for("the node is up", Duration::from_secs(10), || {
-        coordinator.conn().cmd("DBSIZE") == Value::Int(0)
-    });
+    wait_for("the node is up", || coordinator.conn().cmd("DBSIZE") == Value::Int(0));
     for requests in [
         "CLIENT REPLY OFF\r\nRESET\r\nPING\r\n",
         "CLIENT REPLY OFF\r\nMULTI\r\nRESET\r\nPING\r\n",
@@ -302,9 +300,7 @@ fn floats_are_added_with_the_digits_of_a_long_double() {
 fn a_coordinator_says_what_redis_says_before_that_keys_lie_apart() {
     let (first, second, redis) = (Server::node(&[]), Server::node(&[]), Server::redis(&[]));
     let coordinator = Server::coordinator(&[&first, &second], &[]);
-    wait_for("the nodes are up", Duration::from_secs(10), || {
-        coordinator.conn().cmd("DBSIZE") == Value::Int(0)
-    });
+    wait_for("the nodes are up", || coordinator.conn().cmd("DBSIZE") == Value::Int(0));
     // Each key has its own slot.
     let lines = [
         "COPY w c DB 99",

@@ -3,7 +3,6 @@
 use crate::util::{Conn, Server, Value, ok, wait_for};
 use std::time::Duration;
 
-const SOON: Duration = Duration::from_secs(10);
 /// Enough for several ticks of an idle node.
 const TICKS: Duration = Duration::from_millis(300);
 
@@ -27,7 +26,7 @@ fn expired_keys_are_hidden_but_stay_during_a_pause() {
     let node = Server::node(&[]);
     let mut conn = node.conn();
     pause_after(&mut conn, &["SADD set a", "PEXPIRE set 10", "SET text a PX 10"]);
-    wait_for("the key is hidden", SOON, || conn.cmd("GET text") == Value::Null);
+    wait_for("the key is hidden", || conn.cmd("GET text") == Value::Null);
     assert_eq!(conn.cmd("EXISTS text set"), Value::Int(0));
     assert_eq!(conn.cmd("TTL text"), Value::Int(-2));
     for line in ["SMEMBERS set", "SUNION set other", "KEYS *"] {
@@ -36,7 +35,7 @@ fn expired_keys_are_hidden_but_stay_during_a_pause() {
     std::thread::sleep(TICKS);
     assert_eq!(counter(&mut conn, "expired_keys"), 0);
     assert_eq!(conn.cmd("CLIENT UNPAUSE"), ok());
-    wait_for("the keys are removed", SOON, || counter(&mut conn, "expired_keys") == 2);
+    wait_for("the keys are removed", || counter(&mut conn, "expired_keys") == 2);
 }
 
 /// The requests of coordinators are not paused.
@@ -47,7 +46,7 @@ fn a_write_replaces_an_expired_key_during_a_pause() {
     let (mut admin, mut conn) = (node.conn(), coordinator.conn());
     assert_eq!(conn.cmd("GET key"), Value::Null);
     pause_after(&mut admin, &["SET key 5 PX 10"]);
-    wait_for("the key is hidden", SOON, || conn.cmd("GET key") == Value::Null);
+    wait_for("the key is hidden", || conn.cmd("GET key") == Value::Null);
     assert_eq!(counter(&mut admin, "expired_keys"), 0);
     assert_eq!(conn.cmd("INCR key"), Value::Int(1));
     assert_eq!([conn.cmd("TTL key"), admin.cmd("DBSIZE")], [Value::Int(-1), Value::Int(1)]);
@@ -70,5 +69,5 @@ fn no_key_is_evicted_during_a_pause() {
     std::thread::sleep(TICKS);
     assert_eq!(counter(&mut conn, "evicted_keys"), 0);
     assert_eq!(conn.cmd("CLIENT UNPAUSE"), ok());
-    wait_for("keys are evicted", SOON, || counter(&mut conn, "evicted_keys") > 0);
+    wait_for("keys are evicted", || counter(&mut conn, "evicted_keys") > 0);
 }

@@ -185,9 +185,7 @@ fn patterns(cx: &mut Cx) {
     told(cx, &mut conn, "punsubscribe", &[bulk("nosuch"), Value::Int(2)]);
     cx.int("PUBLISH other x", 0);
     drop(conn);
-    wait_for("the subscriber has gone", Duration::from_secs(10), || {
-        cx.get("PUBLISH news x") == Value::Int(0)
-    });
+    wait_for("the subscriber has gone", || cx.get("PUBLISH news x") == Value::Int(0));
 }
 
 /// Shard channels are independent of normal channels.
@@ -289,7 +287,7 @@ fn blocked_clients(cx: &mut Cx) {
             conn.cmd(&cx.key(line));
         }
         conn.send(&cx.key(wait));
-        crate::util::wait_for("it waits", Duration::from_secs(10), || {
+        crate::util::wait_for("it waits", || {
             cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=Pbt")
         });
         for number in 0..3 {

@@ -1,7 +1,6 @@
 //! `LARDER PURGE` and `larder purge`. `tests/cluster/purging.rs` has moves and failures.
 
 use crate::util::{Conn, Server, Value, larder, ok, wait_for};
-use std::time::Duration;
 
 fn at_each_role(test: impl Fn(&Server)) {
     test(&Server::node(&["--workers", "2", "--workers-min", "2"]));
@@ -111,7 +110,7 @@ fn it_ends_without_its_client_and_obeys_limits_on_writes() {
     refused(&mut conn, "LARDER PURGE *", "NOREPLICAS");
     conn.cmd("CONFIG SET min-replicas-to-write 0");
     node.conn().send("LARDER PURGE *");
-    wait_for("all are deleted", Duration::from_secs(20), || conn.cmd("DBSIZE").int() == 0);
+    wait_for("all are deleted", || conn.cmd("DBSIZE").int() == 0);
 }
 
 /// Runs `larder purge`, and returns all that it has printed.

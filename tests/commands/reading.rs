@@ -221,7 +221,7 @@ fn woken_once(cx: &mut Cx) {
     words.extend(repeat_n(key.as_bytes(), TIMES).chain(repeat_n(&b"$"[..], TIMES)));
     conn.send_raw(&request(&words));
     let is_blocked = || cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=b");
-    wait_for("it waits", Duration::from_secs(20), is_blocked);
+    wait_for("it waits", is_blocked);
     add(cx, "a", "1-0");
     let count = entries(&conn.read()).len();
     cx.check(count == TIMES, "each stream is read", count);

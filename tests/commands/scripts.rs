@@ -401,9 +401,7 @@ fn who_waits_is_served(cx: &mut Cx) {
     let (key, mut waits) = (cx.key("{t}list"), cx.connect());
     let id = waits.cmd("CLIENT ID").int();
     waits.send(&cx.key("BLPOP {t}list 0"));
-    wait_for("BLPOP waits", Duration::from_secs(10), || {
-        cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=b")
-    });
+    wait_for("BLPOP waits", || cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=b"));
     let script = "redis.call('rpush',KEYS[1],1,2) return redis.call('llen',KEYS[1])";
     let got = eval(cx, script, &["{t}list"], &[]);
     cx.check(got == Value::Int(2), "nobody is served before the script has ended", got);

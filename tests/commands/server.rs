@@ -124,7 +124,7 @@ fn wait_blocks(cx: &mut Cx) {
         let mut conn = cx.connect();
         let id = conn.cmd("CLIENT ID").int();
         conn.send_raw(b"WAIT 1 0\r\nPING\r\n");
-        wait_for("WAIT blocks", Duration::from_secs(10), || {
+        wait_for("WAIT blocks", || {
             cx.get(&format!("CLIENT UNBLOCK {id} {reason}")) == Value::Int(1)
         });
         let got = [conn.read(), conn.read()];
@@ -253,9 +253,7 @@ fn debug(cx: &mut Cx) {
     cx.check(got == (Value::Int(1), Value::Null, Value::Int(0)), "lazy expiry", got);
     conn.cmd("SET a 1 PX 10");
     conn.cmd("DEBUG SET-ACTIVE-EXPIRE 1");
-    crate::util::wait_for("active expiry", Duration::from_secs(5), || {
-        conn.cmd("DBSIZE") == Value::Int(0)
-    });
+    crate::util::wait_for("active expiry", || conn.cmd("DBSIZE") == Value::Int(0));
 }
 
 fn debug_protocol(cx: &mut Cx) {
@@ -321,7 +319,7 @@ fn shutdown(cx: &mut Cx) {
             super::Target::One(server) => server,
             super::Target::Many(cluster) => &mut cluster.coordinator,
         };
-        let status = server.wait_exit(Duration::from_secs(10));
+        let status = server.wait_exit();
         cx.check(status.success(), line, status);
         // A coordinator does not stop its nodes.
         if let super::Target::Many(cluster) = &target {

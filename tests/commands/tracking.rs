@@ -104,9 +104,7 @@ fn blocked_reads(cx: &mut Cx) {
         return told(cx, &mut conn, "XREAD BLOCK", &["{t}s"]);
     }
     conn.send(&cx.key("XREAD BLOCK 0 STREAMS {t}s $"));
-    wait_for("it waits", Duration::from_secs(10), || {
-        cx.get("INFO clients").text().contains("blocked_clients:1\r")
-    });
+    wait_for("it waits", || cx.get("INFO clients").text().contains("blocked_clients:1\r"));
     let changes = cx.key("XADD {t}s 1-1 f 1\r\nXADD {t}s 2-1 f 1\r\n");
     cx.conn.send_raw(changes.as_bytes());
     let added = [cx.conn.read(), cx.conn.read()];
@@ -255,9 +253,7 @@ fn redirects(cx: &mut Cx) {
         conn.cmd(&cx.key("GET {t}a"));
         drop(other);
         let id = format!("id={id} ");
-        wait_for("the client to leave", Duration::from_secs(10), || {
-            !cx.get("CLIENT LIST").text().contains(&id)
-        });
+        wait_for("the client to leave", || !cx.get("CLIENT LIST").text().contains(&id));
         cx.get("SET {t}a 2");
         if cx.proto == 3 {
             let got = conn.read();
@@ -357,7 +353,7 @@ fn within_transactions(cx: &mut Cx) {
 
 /// Writes a key that lives for half a second, and reads it before it expires.
 fn read_expiring(cx: &Cx, conn: &mut Conn) {
-    crate::util::wait_for("the key is read in time", Duration::from_secs(10), || {
+    crate::util::wait_for("the key is read in time", || {
         conn.cmd(&cx.key("SET {t}a 1 PX 500"));
         conn.cmd(&cx.key("GET {t}a")) == bulk("1")
     });

@@ -187,7 +187,7 @@ fn changed_by_itself(cx: &mut Cx) {
     cx.ok("MULTI");
     cx.expect("PING", simple("QUEUED"));
     cx.nil_array("EXEC");
-    crate::util::wait_for("the key is watched before it expires", Duration::from_secs(10), || {
+    crate::util::wait_for("the key is watched before it expires", || {
         cx.ok("UNWATCH");
         cx.ok("SET {t}a 1 PX 100");
         cx.ok("WATCH {t}a");

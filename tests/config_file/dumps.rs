@@ -51,7 +51,7 @@ fn a_dump_survives_crashes_and_never_replaces_newer_data() {
 fn a_server_logs_what_it_loads() {
     let (home, _) = after_redis("");
     let server = Server::lone(&["--dir", home.0.path().to_str().unwrap()]);
-    wait_for("the log has the number of keys", LIMIT, || {
+    wait_for("the log has the number of keys", || {
         server
             .stderr()
             .lines()
@@ -69,7 +69,7 @@ fn append_only_files_are_loaded_once_and_win_over_an_older_dump() {
         let preamble =
             format!("CONFIG SET aof-use-rdb-preamble {}", if is_single { "no" } else { "yes" });
         assert_eq!([conn.cmd(&preamble), conn.cmd("CONFIG SET appendonly yes")], [ok(), ok()]);
-        wait_for("the rewrite", LIMIT, || {
+        wait_for("the rewrite", || {
             conn.cmd("INFO persistence").text().contains("aof_rewrite_in_progress:0")
         });
         assert_eq!(conn.cmd("SET later 1"), ok());

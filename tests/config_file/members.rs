@@ -18,7 +18,7 @@ fn cluster() -> (Home, Server, Server) {
 
 /// Repeats a request until it succeeds: leases lapse on a busy machine.
 fn served(server: &Server, line: &str) {
-    wait_for(line, LIMIT, || {
+    wait_for(line, || {
         let mut conn = server.conn();
         conn.send(line);
         !matches!(conn.try_read(LIMIT), None | Some(Value::Error(_)))
@@ -32,7 +32,7 @@ fn logged(server: &Server, part: &str) -> String {
         let mut lines = log.split_inclusive('\n');
         lines.find(|line| line.contains(part) && line.ends_with('\n')).map(str::to_owned)
     };
-    wait_for(part, LIMIT, || find().is_some());
+    wait_for(part, || find().is_some());
     find().unwrap()
 }
 
@@ -41,7 +41,7 @@ fn settings_of_the_cluster_win_over_the_file_of_a_member() {
     let (home, coordinator, node) = cluster();
     served(&coordinator, "CONFIG SET slowlog-max-len 7");
     let conn = &mut node.conn();
-    wait_for("the setting", LIMIT, || get(conn, "slowlog-max-len") == "7");
+    wait_for("the setting", || get(conn, "slowlog-max-len") == "7");
     has(
         &home.reload(&node, &(home.read(FILE) + "slowlog-max-len 8\nlfu-log-factor 8")),
         "changes: slowlog-max-len",

@@ -45,14 +45,14 @@ fn a_daemon_reads_standard_input_and_serves_when_the_command_returns() {
     assert_eq!(conn.cmd("SET k v"), ok());
     assert_eq!(getsid(daemon.pid()).ok(), daemon.pid());
     kill_process(daemon.pid().unwrap(), Signal::HUP).unwrap();
-    wait_for("the reload", LIMIT, || home.read("log").contains("configuration reloaded"));
+    wait_for("the reload", || home.read("log").contains("configuration reloaded"));
     let values = ["hz", "timeout", "maxclients", "daemonize"].map(|name| get(&mut conn, name));
     assert_eq!(values, ["11", "200", "60", "yes"]);
     let second = start();
     assert_eq!(second.code, Some(1));
     has(&second.err, &host);
     conn.send("SHUTDOWN");
-    wait_for("the stop", LIMIT, || daemon.pid().is_none());
+    wait_for("the stop", || daemon.pid().is_none());
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn without_snapshots_a_restart_loads_what_save_has_written() {
             [2, 7, 1]
         );
         has(&conn.cmd("BGSAVE").text(), "started");
-        wait_for("the save", LIMIT, || conn.cmd("INFO persistence").text().contains("rdb_saves:1"));
+        wait_for("the save", || conn.cmd("INFO persistence").text().contains("rdb_saves:1"));
         drop(server);
 
         let saved = fs::read(home.path(file)).unwrap();

@@ -100,7 +100,7 @@ fn names_hold_while_a_script_is_busy() {
         let (mut runs, mut conn) = (server.conn(), server.conn());
         assert_eq!(conn.cmd("conf SET busy-reply-threshold 10"), ok());
         runs.send("EVAL \"while true do end\" 1 k");
-        wait_for("BUSY", LIMIT, || crate::util::busy::is_busy(&conn.cmd("GET k")));
+        wait_for("BUSY", || crate::util::busy::is_busy(&conn.cmd("GET k")));
         has(&conn.cmd("SCRIPT KILL").text(), "unknown command");
         assert_eq!(conn.cmd("lua KILL"), ok());
         has(&runs.read().text(), "killed");
@@ -121,7 +121,7 @@ fn three_servers_form_replicate_and_fail_over() {
         server.wait_ready(&lines, &format!("{host}:{PORT}"));
         server
     });
-    wait_for("standbys in sync", LIMIT, || {
+    wait_for("standbys in sync", || {
         let status = home.command(&["cluster", "status", &first.addr, "--json"]).output().unwrap();
         let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
         let pairs = status["standbys"]["pairs"].as_array().into_iter().flatten();
@@ -131,5 +131,5 @@ fn three_servers_form_replicate_and_fail_over() {
     [&first, &second, &third].into_iter().for_each(check_names);
     drop(third);
     let values = Value::parse(b"*3\r\n$1\r\n6\r\n$1\r\n5\r\n$1\r\n5\r\n").unwrap().0;
-    wait_for("the failover", LIMIT, || first.conn().cmd("many a b c") == values);
+    wait_for("the failover", || first.conn().cmd("many a b c") == values);
 }

@@ -1,7 +1,7 @@
 //! Exports while slots move and nodes fail. A client that does not read keeps the export in the middle of a slot.
 
 use super::contents::{assert_same, run_all};
-use super::{Folder, LIMIT, Stalled, add_ballast};
+use super::{Folder, Stalled, add_ballast};
 use crate::cluster::harness::Cluster;
 use crate::util::{Value, wait_for};
 
@@ -22,7 +22,7 @@ fn a_slot_is_continued_at_its_next_owner() {
     let stalled = Stalled::begin(&cluster.authority().server);
     let at_node = Stalled::begin(&cluster.nodes[0].server);
     cluster.nodes[0].server.signal("TERM");
-    assert!(cluster.nodes[0].server.wait_exit(LIMIT).success());
+    assert!(cluster.nodes[0].server.wait_exit().success());
     cluster.wait_settled(1);
     assert!(at_node.finish().is_none());
     let coordinator = &cluster.authority().server;
@@ -46,7 +46,7 @@ fn the_empty_slots_of_a_failed_node_are_not_exported() {
         assert!(stalled.finish().is_none());
     }
     let named = format!("cannot export the node {}", cluster.nodes[1].server.addr);
-    wait_for("both are logged", LIMIT, || {
+    wait_for("both are logged", || {
         cluster.authority().server.stderr().matches(&named).count() == 2
     });
 }
@@ -67,7 +67,7 @@ fn each_key_is_whole_under_writes_and_moves() {
             cluster.add_node();
             cluster.wait_settled(3);
             cluster.nodes[0].server.signal("TERM");
-            assert!(cluster.nodes[0].server.wait_exit(LIMIT).success());
+            assert!(cluster.nodes[0].server.wait_exit().success());
         });
         for round in (1..).take_while(|_| !changes.is_finished()) {
             let folder = Folder::new();

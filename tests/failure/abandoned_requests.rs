@@ -16,7 +16,7 @@ fn a_thawed_node_does_not_execute_what_was_given_up() {
         coordinators.iter().flat_map(|one| [(); 4].map(|()| one.conn())).collect();
     for round in 0..3 {
         for conn in &mut conns {
-            wait_for("the node is up", NOTICE, || conn.cmd("SET key before") == ok());
+            wait_for("the node is up", || conn.cmd("SET key before") == ok());
         }
         node.freeze();
         for (number, conn) in conns.iter_mut().enumerate() {
@@ -30,7 +30,7 @@ fn a_thawed_node_does_not_execute_what_was_given_up() {
         assert!(late > 0, "some were under way");
         node.thaw();
         for conn in &mut conns {
-            wait_for("the node is up", NOTICE, || conn.cmd("SET key after") == ok());
+            wait_for("the node is up", || conn.cmd("SET key after") == ok());
         }
         assert_eq!(node.conn().cmd("KEYS given-up:*"), Value::Array(Vec::new()));
     }
@@ -107,7 +107,6 @@ fn a_link_that_comes_and_goes_during_a_script_locks_nobody_out() {
     let mut other = node.conn();
     wait_for(
         "the script runs",
-        NOTICE,
         || matches!(other.cmd("GET key"), Value::Error(text) if text.starts_with("BUSY")),
     );
     let lease = |conn: &mut Conn, name: &str| {

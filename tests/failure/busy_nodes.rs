@@ -2,9 +2,6 @@
 
 use crate::util::busy::{begin, check_killed, is_busy};
 use crate::util::{Conn, Server, Value, introduce, ok, request, wait_for};
-use std::time::Duration;
-
-const SOON: Duration = Duration::from_secs(20);
 
 /// The requests of one client must not prevent others on the same link from getting the error.
 fn check_clients(coordinator: &Server, conn: &mut Conn) {
@@ -27,7 +24,7 @@ fn check_clients(coordinator: &Server, conn: &mut Conn) {
     let report = conn.cmd("LARDER STATS JSON nodes").text().replace(' ', "");
     assert!(report.contains("\"state\":\"up\""), "{report}");
     assert_eq!(conn.cmd("SCRIPT KILL"), ok());
-    wait_for("the end of the script", SOON, || !is_busy(&conn.cmd("GET k")));
+    wait_for("the end of the script", || !is_busy(&conn.cmd("GET k")));
     assert_eq!(other.cmd("SET k 3"), ok());
     assert_eq!(conn.cmd("GET k").text(), "0");
     assert_eq!(other.cmd("GET k").text(), "3");
@@ -146,7 +143,7 @@ fn scripts_can_be_killed_while_another_node_is_down() {
     let (mut conn, mut client) = (coordinator.conn(), busy.conn());
     assert_eq!(client.cmd("CONFIG SET busy-reply-threshold 50"), ok());
     other.kill();
-    wait_for("the node is down", SOON, || conn.cmd("DBSIZE").text().starts_with("CLUSTERDOWN"));
+    wait_for("the node is down", || conn.cmd("DBSIZE").text().starts_with("CLUSTERDOWN"));
     let text = "NOTBUSY No scripts in execution right now.";
     assert_eq!(conn.cmd("SCRIPT KILL"), Value::Error(text.into()));
     let runs = begin(busy.conn(), &mut client);
@@ -177,5 +174,5 @@ fn a_coordinator_replaces_no_library_of_a_redis_server_by_its_own() {
     let mut direct = redis.conn();
     assert_eq!(direct.cmd("FUNCTION FLUSH"), ok());
     direct.cmd("CLIENT KILL TYPE normal SKIPME yes");
-    wait_for("a new link", SOON, || conn.cmd("FCALL f 0") == Value::Int(1));
+    wait_for("a new link", || conn.cmd("FCALL f 0") == Value::Int(1));
 }

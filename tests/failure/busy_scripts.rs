@@ -4,7 +4,6 @@ use crate::util::busy::{is_busy, spin};
 use crate::util::{Conn, Server, Value, introduce, ok, request, wait_for};
 use std::time::{Duration, Instant};
 
-const SOON: Duration = Duration::from_secs(20);
 const THRESHOLD: [&str; 2] = ["--busy-reply-threshold", "100"];
 const ENDLESS: &str = "while true do end";
 
@@ -17,7 +16,7 @@ fn begin(server: &Server, script: &str) -> Conn {
     let (mut runs, mut other) = (server.conn(), server.conn());
     assert_eq!(other.cmd("GET k"), Value::Null);
     runs.send_raw(&request(&[b"EVAL", script.as_bytes(), b"1", b"k"]));
-    wait_for("the server is busy", SOON, || is_busy(&other.cmd("GET k")));
+    wait_for("the server is busy", || is_busy(&other.cmd("GET k")));
     runs
 }
 
@@ -51,9 +50,7 @@ fn keys_of_a_script_are_forgotten_when_nobody_waits() {
     }
     let keys: Vec<String> = (1..=20).map(|number| format!("k{number}")).collect();
     waits.send(&format!("BLPOP {} 0", keys.join(" ")));
-    wait_for("it waits", SOON, || {
-        conns[0].cmd("INFO clients").text().contains("blocked_clients:1")
-    });
+    wait_for("it waits", || conns[0].cmd("INFO clients").text().contains("blocked_clients:1"));
     for conn in &mut conns {
         assert_eq!(conn.cmd("SET a 1"), ok());
     }
@@ -71,7 +68,7 @@ fn who_waits_for_a_script_gets_replies_in_order() {
     // This locks one shard after another, up to the one of the script.
     conns.iter_mut().for_each(|conn| conn.send("DBSIZE"));
     let mut other = server.conn();
-    wait_for("the server is busy", SOON, || is_busy(&other.cmd("GET k")));
+    wait_for("the server is busy", || is_busy(&other.cmd("GET k")));
     conns.iter_mut().for_each(|conn| conn.send("NOSUCH"));
     std::thread::sleep(Duration::from_millis(50));
     end(&server, runs);
@@ -140,7 +137,7 @@ fn clients_that_connect_just_before_a_script_get_the_error() {
         others.resize_with(20, || server.conn());
         runs.send_raw(&request(&[b"EVAL", ENDLESS.as_bytes(), b"0"]));
         for other in &mut others {
-            wait_for("the server is busy", SOON, || is_busy(&other.cmd("GET k")));
+            wait_for("the server is busy", || is_busy(&other.cmd("GET k")));
         }
         end(&server, runs);
     }
@@ -154,7 +151,7 @@ fn who_has_sent_half_a_request_before_a_script_gets_the_error() {
     for conn in [&mut conn, &mut slow] {
         conn.send_raw(&get[..10]);
     }
-    wait_for("both halves are read", SOON, || {
+    wait_for("both halves are read", || {
         other.cmd("CLIENT LIST").text().matches(" qbuf=10 ").count() == 2
     });
     let runs = begin(&server, ENDLESS);
@@ -178,10 +175,10 @@ fn sessions_are_respected_during_a_script() {
     assert_eq!(third.args(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text(), "a");
     silent.send("CLIENT REPLY OFF");
     silent.send("SET k 1");
-    wait_for("the write", SOON, || third.cmd("GET k") == Value::Bulk(b"1".to_vec()));
+    wait_for("the write", || third.cmd("GET k") == Value::Bulk(b"1".to_vec()));
     let (mut runs, mut other) = (server.conn(), server.conn());
     runs.send("FCALL f 0");
-    wait_for("the server is busy", SOON, || is_busy(&other.cmd("GET k")));
+    wait_for("the server is busy", || is_busy(&other.cmd("GET k")));
     silent.send("SET k 2");
     let stats = third.cmd("FUNCTION STATS");
     assert!(matches!(stats, Value::Map(_)), "{stats:?}");
@@ -245,7 +242,7 @@ fn nothing_is_popped_for_a_killed_client() {
     let (mut waits, mut conn) = (server.conn(), server.conn());
     let id = waits.cmd("CLIENT ID").int();
     waits.send("BLPOP q 0");
-    wait_for("it waits", SOON, || conn.cmd("INFO clients").text().contains("blocked_clients:1"));
+    wait_for("it waits", || conn.cmd("INFO clients").text().contains("blocked_clients:1"));
     conn.send_raw(format!("CLIENT KILL ID {id}\r\nRPUSH q x\r\nLPOP q\r\n").as_bytes());
     assert_eq!([conn.read(), conn.read()], [1, 1].map(Value::Int));
     assert_eq!(conn.read(), Value::Bulk(b"x".to_vec()));
@@ -259,7 +256,7 @@ fn what_a_blocking_command_lets_others_change_is_told_at_once() {
     let (mut waits, mut conn) = (server.conn(), server.conn3());
     assert_eq!(conn.cmd("RPUSH a x"), Value::Int(1));
     waits.send("BLMOVE b c LEFT LEFT 0");
-    wait_for("it waits", SOON, || conn.cmd("INFO clients").text().contains("blocked_clients:1"));
+    wait_for("it waits", || conn.cmd("INFO clients").text().contains("blocked_clients:1"));
     assert_eq!(conn.cmd("CLIENT TRACKING ON"), ok());
     assert_eq!(conn.cmd("LRANGE c 0 -1"), Value::Array(Vec::new()));
     conn.send("BLMOVE a b LEFT LEFT 0");

@@ -47,7 +47,5 @@ fn requests_are_executed_although_nobody_reads_their_replies() {
     let turns = "SET first x\r\nEVAL return(1) 0\r\n".repeat(5);
     conn.send_raw(format!("{turns}SET last x\r\n").as_bytes());
     drop(conn);
-    wait_for("the last request is executed", Duration::from_secs(10), || {
-        node.conn().cmd("EXISTS last") == Value::Int(1)
-    });
+    wait_for("the last request is executed", || node.conn().cmd("EXISTS last") == Value::Int(1));
 }

@@ -112,7 +112,7 @@ fn a_select_that_is_refused_later_fails_what_followed() {
     let Value::Error(text) = reply else { panic!("{reply:?}") };
     assert!(text.contains("NOPERM") && text.contains("may or may not have run"), "{text}");
     // The coordinator knows now that the database is denied.
-    wait_for("the next connection", Duration::from_secs(10), || {
+    wait_for("the next connection", || {
         conn.cmd("SET k v") == Value::Error("NOPERM no permissions".into())
     });
 }

@@ -1,6 +1,6 @@
 //! A frozen node (SIGSTOP) accepts connections but does not reply. No client may hang because of it.
 
-use super::{NOTICE, Owned, assert_down, assert_node_error, down};
+use super::{Owned, assert_down, assert_node_error, down};
 use crate::tools::failed;
 use crate::util::{Conn, Value, request, wait_for};
 use std::sync::Arc;
@@ -111,7 +111,7 @@ fn nobody_hangs_on_a_frozen_node() {
 
     // After it is thawed, the node sends late replies to requests that were given up. No client may receive these.
     owned.cluster.nodes[0].thaw();
-    wait_for("the node is back", NOTICE, || !failed(&conn.cmd(&format!("GET {last}"))));
+    wait_for("the node is back", || !failed(&conn.cmd(&format!("GET {last}"))));
     for _ in 0..3 {
         for key in owned.keys.iter().flatten() {
             assert_eq!(conn.cmd(&format!("GET {key}")).text(), *key);
@@ -161,6 +161,6 @@ fn frozen_at_the_coordinators_start() {
     assert_eq!(conn.cmd(&format!("GET {}", owned.keys[1][0])).text(), owned.keys[1][0]);
     owned.cluster.nodes[0].thaw();
     let key = &owned.keys[0][0];
-    wait_for("the node is served", NOTICE, || !failed(&conn.cmd(&format!("GET {key}"))));
+    wait_for("the node is served", || !failed(&conn.cmd(&format!("GET {key}"))));
     assert_eq!(conn.cmd(&format!("GET {key}")).text(), *key);
 }

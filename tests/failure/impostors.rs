@@ -1,7 +1,7 @@
 //! If another process listens at the address of a node, it cannot use what a coordinator sends there elsewhere or
 //! later.
 
-use crate::cluster::harness::{AGREE, Cluster, Home};
+use crate::cluster::harness::{Cluster, Home};
 use crate::util::{Conn, Server, Value, free_addr, request, wait_for};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -54,7 +54,7 @@ impl Listener {
         serve: impl Fn(TcpStream, &Mutex<Vec<Vec<u8>>>, usize) + Clone + Send + 'static,
     ) -> Listener {
         let mut bound = None;
-        wait_for("the address is free", AGREE, || {
+        wait_for("the address is free", || {
             bound = TcpListener::bind(addr).ok();
             bound.is_some()
         });
@@ -85,7 +85,7 @@ impl Listener {
     /// Waits until this text was sent on `count` connections.
     #[track_caller]
     fn wait_heard(&self, word: &str, count: usize) {
-        wait_for(word, AGREE, || {
+        wait_for(word, || {
             let is_there = |bytes: &&Vec<u8>| String::from_utf8_lossy(bytes).contains(word);
             self.heard().iter().filter(is_there).count() >= count
         });
@@ -214,7 +214,7 @@ fn the_password_of_a_fixed_list_is_not_sent_to_what_takes_a_nodes_place() {
     node.kill();
     let listener = Listener::start(&addr, pretend_redis);
     listener.wait_heard("CHALLENGE", 2);
-    wait_for("the log says why", AGREE, || coordinator.stderr().contains("no longer proves"));
+    wait_for("the log says why", || coordinator.stderr().contains("no longer proves"));
     let said = listener.text();
     assert!(!said.contains("AUTH") && !said.contains("a-long-password"), "{said}");
 }
@@ -228,7 +228,7 @@ fn a_password_is_never_sent_where_proof_is_demanded() {
     let args = ["--node-password-file", &file, "--node-auth", "proof"];
     let coordinator = Server::spawn(&[&["coordinator", "127.0.0.1:0", &addr], &args[..]].concat());
     listener.wait_heard("CHALLENGE", 2);
-    wait_for("the log says why", AGREE, || coordinator.stderr().contains("--node-auth proof"));
+    wait_for("the log says why", || coordinator.stderr().contains("--node-auth proof"));
     assert!(!listener.text().contains("a-long-password"));
     // A redis-server only supports the password, so the coordinator sends it unless proofs are required.
     let redis = Server::redis(&["--requirepass", "a-long-password"]);

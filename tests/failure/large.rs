@@ -174,7 +174,7 @@ fn requests_of_closed_clients_are_bounded() {
         let mut conn = coordinator.conn();
         let id = conn.cmd("CLIENT ID").int();
         conn.send_raw(&request(&[b"SET", b"k", &value]));
-        wait_for("the request is sent on", Duration::from_secs(10), || {
+        wait_for("the request is sent on", || {
             let clients = other.cmd("CLIENT LIST").text();
             let line = clients.lines().find(|line| line.starts_with(&format!("id={id} ")));
             line.is_some_and(|line| line.contains(" cmd=set "))

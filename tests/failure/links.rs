@@ -27,7 +27,7 @@ fn a_node_that_comes_later() {
     assert!(warned.lines().any(|line| line.contains("WARN") && line.contains(&late)), "{warned}");
 
     let mut node = Server::spawn(&["node", &late]);
-    wait_for("the late node", NOTICE, || !failed(&conn.cmd("DBSIZE")));
+    wait_for("the late node", || !failed(&conn.cmd("DBSIZE")));
     for number in 0..100 {
         assert_eq!(conn.cmd(&format!("SET key:{number} x")), Value::Simple("OK".into()));
     }
@@ -36,7 +36,7 @@ fn a_node_that_comes_later() {
     // The log reports nodes that appear and disappear.
     let lines = coordinator.stderr().matches(&late).count();
     node.kill();
-    wait_for("the loss is logged", Duration::from_secs(5), || {
+    wait_for("the loss is logged", || {
         let _ = conn.cmd("DBSIZE");
         coordinator.stderr().matches(&late).count() > lines
     });
@@ -75,14 +75,12 @@ fn passwords_of_nodes() {
     for (coordinator, reason) in [(&mistaken, "WRONGPASS"), (&forgetful, "--node-password-file")] {
         let reply = coordinator.conn().cmd("GET k");
         assert!(failed(&reply), "{reply:?}");
-        wait_for("the log says why", NOTICE, || {
+        wait_for("the log says why", || {
             let logged = coordinator.stderr();
             logged.lines().any(|line| line.contains(&node.addr) && line.contains(reason))
         });
         let stats = || larder(&["stats", &coordinator.addr]).output().unwrap().stdout;
-        wait_for("the statistics say why", NOTICE, || {
-            String::from_utf8_lossy(&stats()).contains(reason)
-        });
+        wait_for("the statistics say why", || String::from_utf8_lossy(&stats()).contains(reason));
         let logged = coordinator.stderr();
         assert!(!logged.contains("wrong-password"), "{logged}");
         assert!(failed(&coordinator.conn().cmd("DBSIZE")));
@@ -93,7 +91,7 @@ fn passwords_of_nodes() {
     assert_eq!(admin.cmd("AUTH right-password"), Value::Simple("OK".into()));
     assert_eq!(admin.cmd("CONFIG SET requirepass wrong-password"), Value::Simple("OK".into()));
     let mut conn = mistaken.conn();
-    wait_for("the password fits now", NOTICE, || !failed(&conn.cmd("GET k")));
+    wait_for("the password fits now", || !failed(&conn.cmd("GET k")));
     assert_eq!(conn.cmd("GET k").text(), "v");
 }
 
@@ -157,7 +155,7 @@ fn nodes_evict_no_connection_of_a_coordinator() {
         let mut subscriber = coordinator.conn();
         subscriber.cmd("SUBSCRIBE news");
         let mut clients = String::new();
-        wait_for("the links for heartbeats and subscriptions", Duration::from_secs(30), || {
+        wait_for("the links for heartbeats and subscriptions", || {
             clients = node.conn().cmd("CLIENT LIST").text();
             clients.matches(" name=larder-").count() >= 2
         });

@@ -1,7 +1,7 @@
 //! Imports of append-only files.
 
 use super::contents::{assert_equal, fill, library};
-use super::{LIMIT, import, redis, run};
+use super::{import, redis, run};
 use crate::util::{Server, Value, larder, request, wait_for};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,13 +30,13 @@ fn a_directory_is_imported_whole_or_not_at_all() {
     let (from, to) = (&mut source.conn(), &mut target.conn());
     fill(from);
     run(from, "SET renewed v PX 1500; SET gone v PX 1500; BGREWRITEAOF");
-    wait_for("the rewrite", LIMIT, || {
+    wait_for("the rewrite", || {
         from.cmd("INFO persistence").text().contains("aof_rewrite_in_progress:0")
     });
     run(from, "PERSIST renewed; DEL text; RENAME list other; SELECT 3; FLUSHDB; SELECT 5; INCR n");
     run(from, "SELECT 0; XREADGROUP GROUP g d COUNT 2 STREAMS big:stream >");
     library(from, "second");
-    wait_for("the TTL has run out", LIMIT, || from.cmd("EXISTS gone") == Value::Int(0));
+    wait_for("the TTL has run out", || from.cmd("EXISTS gone") == Value::Int(0));
     let home = PathBuf::from(from.cmd("CONFIG GET dir").items()[1].text());
     let directory = home.join("appendonlydir");
     let [base, increment, manifest] =

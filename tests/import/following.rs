@@ -35,7 +35,7 @@ impl Importer {
     /// Waits until the target has the writes of this connection to the source.
     #[track_caller]
     fn catch_up(&mut self, conn: &mut Conn) {
-        wait_for("the importer acknowledges", LIMIT, || {
+        wait_for("the importer acknowledges", || {
             assert!(self.process.alive(), "{}", self.process.last_words());
             conn.cmd("WAIT 1 100") == Value::Int(1)
         });
@@ -45,12 +45,12 @@ impl Importer {
     fn finish(mut self) {
         self.process.signal("INT");
         self.wait_line("Done");
-        assert!(self.process.wait_exit(LIMIT).success());
+        assert!(self.process.wait_exit().success());
     }
 
     #[track_caller]
     fn fails(mut self, text: &str) {
-        let (code, said) = (self.process.wait_exit(LIMIT).code(), self.process.last_words());
+        let (code, said) = (self.process.wait_exit().code(), self.process.last_words());
         assert!(code == Some(1) && said.contains(text), "{code:?}: {said}");
     }
 }
@@ -137,7 +137,7 @@ fn pair() -> (Server, Server) {
     let master = redis(&["--repl-ping-replica-period", "1"]);
     let replica = redis(&["--replicaof", "127.0.0.1", &master.port.to_string()]);
     let conn = &mut master.conn();
-    wait_for("the replica is in sync", LIMIT, || {
+    wait_for("the replica is in sync", || {
         run(conn, "SET both 0");
         // WAIT may count a replica that is still loading, and refuses PSYNC.
         conn.cmd("WAIT 1 100") == Value::Int(1)
@@ -176,7 +176,7 @@ fn sentinel_does_not_take_it_for_a_replica() {
     let (source, target, folder) = (redis(&[]), Server::node(&[]), tempfile::tempdir().unwrap());
     let _importer = Importer::start(&source, &target, PATIENT);
     let _replica = redis(&["--replicaof", "127.0.0.1", &source.port.to_string()]);
-    wait_for("both are listed", LIMIT, || source.conn().cmd("INFO").text().contains("slave1:"));
+    wait_for("both are listed", || source.conn().cmd("INFO").text().contains("slave1:"));
     let (port, file) = (free_port(), folder.path().join("sentinel.conf"));
     let text =
         format!("bind 127.0.0.1\nport {port}\nsentinel monitor m 127.0.0.1 {} 1\n", source.port);
@@ -185,7 +185,7 @@ fn sentinel_does_not_take_it_for_a_replica() {
     command.arg(file).arg("--sentinel");
     let sentinel = Server::program(command, &format!("127.0.0.1:{port}"));
     let replicas = || sentinel.conn().cmd("SENTINEL REPLICAS m").items().len();
-    wait_for("Sentinel has read INFO", LIMIT, || replicas() > 0);
+    wait_for("Sentinel has read INFO", || replicas() > 0);
     assert_eq!(replicas(), 1);
     import(&[&url(&sentinel), &Server::node(&[]).addr], 1, &["is a Sentinel"]);
 }
@@ -202,7 +202,7 @@ fn a_delayed_persist_finds_its_key() {
         from,
         "PERSIST early; MULTI; SET late v PX 1000; RENAME late renamed; PERSIST renamed; EXEC",
     );
-    wait_for("the TTLs have run out", LIMIT, || from.cmd("EXISTS gone") == Value::Int(0));
+    wait_for("the TTLs have run out", || from.cmd("EXISTS gone") == Value::Int(0));
     run(
         to,
         "CLIENT PAUSE 1 WRITE; CLIENT UNPAUSE; GET early; TTL early; KEYS *; SCAN 0; RANDOMKEY",
@@ -212,7 +212,7 @@ fn a_delayed_persist_finds_its_key() {
     assert_equal(from, to);
     assert_eq!(to.cmd("TTL renamed"), Value::Int(-1));
     run(to, "FLUSHALL; SET brief v PX 1");
-    wait_for("keys expire again", LIMIT, || to.cmd("DBSIZE") == Value::Int(0));
+    wait_for("keys expire again", || to.cmd("DBSIZE") == Value::Int(0));
 }
 
 #[test]
@@ -329,7 +329,7 @@ fn a_dead_or_frozen_importer_leaves_the_target_open() {
     frozen.process.freeze();
     run(&mut source.conn(), "SET a stale");
     for mut conn in targets.iter().map(Server::conn) {
-        wait_for("writes are accepted", LIMIT, || conn.cmd("MSET a new b new c new") == ok());
+        wait_for("writes are accepted", || conn.cmd("MSET a new b new c new") == ok());
     }
     frozen.process.thaw();
     frozen.fails("has not heard from the importer");
@@ -344,7 +344,7 @@ fn a_lost_node_fails_it() {
     cluster.nodes[0].server.kill();
     importer.fails("incomplete");
     let conn = &mut cluster.conn();
-    wait_for("writes are accepted", LIMIT, || conn.cmd("FLUSHALL") == ok());
+    wait_for("writes are accepted", || conn.cmd("FLUSHALL") == ok());
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn it_succeeds_only_if_it_knows_that_no_write_is_missing() {
     let (mut source, target) = (redis(&[]), Server::node(&[]));
     let importer = Importer::start(&source, &target, PATIENT);
     under_writes(&source, || {
-        wait_for("writes arrive", LIMIT, || target.conn().cmd("EXISTS log") == Value::Int(1));
+        wait_for("writes arrive", || target.conn().cmd("EXISTS log") == Value::Int(1));
         importer.process.signal("TERM");
         importer.fails("is still written to");
     });

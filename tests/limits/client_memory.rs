@@ -189,12 +189,12 @@ fn the_largest_client_is_closed_first() {
             largest.set_write_timeout(Some(PATIENCE)).unwrap();
             // The connection may be closed while the client is still writing.
             largest.write_all(&bytes).ok();
-            wait_for("the largest is closed", PATIENCE, || clients(&mut conn) == 6);
+            wait_for("the largest is closed", || clients(&mut conn) == 6);
             assert_eq!(field(&mut conn, "evicted_clients"), number as u64 + 1, "{what}");
             let held = field(&mut conn, "mem_clients_normal");
             assert!((1_000_000..5 << 20).contains(&held), "{held} for {what}");
             drop(small);
-            wait_for("the others are gone", PATIENCE, || clients(&mut conn) == 1);
+            wait_for("the others are gone", || clients(&mut conn) == 1);
         }
         let log = server.stderr();
         let line = log.lines().find(|line| line.contains("client evicted")).unwrap();
@@ -214,9 +214,9 @@ fn a_client_that_must_not_be_evicted_stays() {
         let part = [b"*2\r\n$4\r\nECHO\r\n$3000001\r\n", &large[..]].concat();
         spared.send_raw(&part);
         let others = send_parts(server, 2, &[&part]);
-        wait_for("all is counted", PATIENCE, || field(&mut conn, "mem_clients_normal") > 9_000_000);
+        wait_for("all is counted", || field(&mut conn, "mem_clients_normal") > 9_000_000);
         assert_eq!(conn.cmd("CONFIG SET maxmemory-clients 1mb"), Value::Simple("OK".into()));
-        wait_for("the others are closed", PATIENCE, || clients(&mut conn) == 2);
+        wait_for("the others are closed", || clients(&mut conn) == 2);
         spared.send_raw(b"x\r\n");
         assert_eq!(spared.read().text().len(), 3_000_001);
         drop(others);

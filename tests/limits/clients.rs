@@ -31,7 +31,7 @@ fn maxclients() {
         assert_eq!(fourth.read(), Value::Error("ERR max number of clients reached".into()));
         assert!(fourth.closed());
         conns.pop();
-        wait_for("a free place", Duration::from_secs(5), || {
+        wait_for("a free place", || {
             let mut conn = server.conn();
             conn.send("PING");
             conn.read() == Value::Simple("PONG".into())
@@ -194,9 +194,7 @@ fn a_thousand_idle_clients() {
             assert_eq!(conn.cmd("PING"), Value::Simple("PONG".into()));
         }
         drop(conns);
-        wait_for("the server to notice", Duration::from_secs(5), || {
-            conn.cmd("CLIENT LIST").text().lines().count() == 1
-        });
+        wait_for("the server to notice", || conn.cmd("CLIENT LIST").text().lines().count() == 1);
     });
 }
 
@@ -252,7 +250,7 @@ fn a_client_that_never_reads_costs_little() {
             assert!(grown < 64 << 20, "{grown} bytes more for {what:.60}");
             drop(greedy);
         }
-        wait_for("the greedy ones are gone", Duration::from_secs(20), || {
+        wait_for("the greedy ones are gone", || {
             conn.cmd("CLIENT LIST").text().lines().count() == 1
         });
     });
@@ -314,9 +312,7 @@ fn a_client_that_owes_too_much_is_closed() {
             assert_eq!(set, Value::Simple("OK".into()));
             let began = Instant::now();
             let greedy = never_read(server, &request(&[b"GET", b"large"]), 1 << 20);
-            wait_for("the greedy one is closed", Duration::from_secs(10), || {
-                clients(&mut conn) == 1
-            });
+            wait_for("the greedy one is closed", || clients(&mut conn) == 1);
             let least = Duration::from_secs(patience - 1);
             assert!(began.elapsed() >= least, "{limits}: {:?}", began.elapsed());
             drop(greedy);
@@ -361,7 +357,7 @@ fn a_monitor_that_never_reads_is_closed() {
             sent += 1;
         }
         assert!(sent >= 60, "closed after {sent} MB");
-        wait_for("a warning in the log", Duration::from_secs(5), || {
+        wait_for("a warning in the log", || {
             server.stderr().contains("client does not read its push messages")
         });
         // A monitor that reads is not closed.
@@ -428,7 +424,7 @@ fn names_count_towards_the_memory_of_clients() {
                 conn.try_read(Duration::from_secs(10)).is_some()
             };
             // A name is counted a moment after the reply.
-            wait_for("clients are evicted", Duration::from_secs(10), || {
+            wait_for("clients are evicted", || {
                 conns.retain_mut(is_open);
                 conns.len() <= 4
             });

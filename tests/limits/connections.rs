@@ -1,6 +1,6 @@
 //! Servers that run out of file descriptors or reach `maxclients`: some clients get an error, and all else goes on.
 
-use crate::cluster::harness::{AGREE, Cluster, Home, is_settled, overview};
+use crate::cluster::harness::{Cluster, Home, is_settled, overview};
 use crate::limits::clients::raise_descriptor_limit;
 use crate::metrics::addrs;
 use crate::util::{Conn, Server, Value, http, larder_of, ok, wait_for};
@@ -73,7 +73,7 @@ fn connections_of_single_clients_leave_room_for_others() {
         assert_eq!(http::get(&addrs(&up)[0], "/healthz").status, 200);
         use_new_links(&mut others[0]);
         drop(served);
-        wait_for("there is room again", AGREE, || {
+        wait_for("there is room again", || {
             others[1].cmd("RESET");
             requests.iter().all(|request| !matches!(others[1].cmd(request), Value::Error(_)))
         });
@@ -93,7 +93,7 @@ fn maxclients_is_limited_to_what_the_descriptors_allow() {
     let (_clients, _) = fill(&up, &["PING"]);
     let open = std::fs::read_dir(format!("/proc/{}/fd", up.pid())).unwrap().count() as u64;
     assert!(open.abs_diff(LIMIT - 96) < 30, "{open} descriptors are open");
-    wait_for("one warning", AGREE, || up.stderr().matches("lowered maxclients").count() == 1);
+    wait_for("one warning", || up.stderr().matches("lowered maxclients").count() == 1);
 }
 
 #[test]
@@ -104,9 +104,7 @@ fn an_authority_without_room_for_clients_admits_a_node() {
     limit_descriptors(server, next_descriptor(server) + LIMIT);
     let _clients = [fill(server, &["WATCH k"]), fill(server, &["PING"])];
     cluster.add_node();
-    wait_for("the new slot table is stored and used", AGREE, || {
-        is_settled(&overview(&mut conn), 2)
-    });
+    wait_for("the new slot table is stored and used", || is_settled(&overview(&mut conn), 2));
 }
 
 #[test]
@@ -125,7 +123,7 @@ fn silent_connections_to_other_ports_leave_room_for_clients() {
         stream.peek(&mut [0]).is_err()
     };
     assert!(silent[1].iter().filter(is_open).count() < 30);
-    wait_for("clients are served", AGREE, || fill(&up, &["GET k"]).0.len() > 10);
+    wait_for("clients are served", || fill(&up, &["GET k"]).0.len() > 10);
 }
 
 #[test]

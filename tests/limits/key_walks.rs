@@ -3,7 +3,6 @@
 use crate::util::{Conn, Server, Value, ok, request, wait_for};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 
 const KEYS: usize = 150_000;
 
@@ -209,7 +208,7 @@ fn a_database_of_several_is_empty_at_once_and_its_memory_free_soon() {
     assert_eq!(conn.cmd("FLUSHDB ASYNC"), ok());
     check_empty(&mut conn);
     assert_eq!(conn.cmd("SET k:7 new"), ok());
-    wait_for("the memory is free", Duration::from_secs(30), || used(&mut conn) < full / 2);
+    wait_for("the memory is free", || used(&mut conn) < full / 2);
     assert_eq!(conn.cmd("GET k:7").text(), "new");
     assert_eq!(names(conn.cmd("KEYS *")), ["k:7"]);
     // Without ASYNC, the memory is free before the reply.

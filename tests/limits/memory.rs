@@ -4,7 +4,6 @@ use super::resident;
 use crate::commands::Cluster;
 use crate::tools::failed;
 use crate::util::{Conn, Server, Value, noise, request, wait_for};
-use std::time::Duration;
 
 pub(super) const OOM: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
@@ -82,9 +81,7 @@ fn a_limit_that_shrinks() {
     fill(&mut conn, 20_000, |_| {});
     assert_eq!(field(&mut conn, "evicted_keys"), 0);
     assert_eq!(conn.cmd("CONFIG SET maxmemory 8mb"), Value::Simple("OK".into()));
-    wait_for("memory below the new limit", Duration::from_secs(5), || {
-        field(&mut conn, "used_memory") <= 8 << 20
-    });
+    wait_for("memory below the new limit", || field(&mut conn, "used_memory") <= 8 << 20);
     assert_eq!(conn.cmd("EXISTS cold:19999 hot:1"), Value::Int(2));
 }
 
@@ -271,10 +268,8 @@ fn keys_expire_without_being_read() {
             assert_eq!(conn.read(), Value::Simple("OK".into()));
         }
         let used = field(&mut conn, "used_memory");
-        wait_for("expiry", Duration::from_secs(5), || conn.cmd("DBSIZE") == Value::Int(1));
-        wait_for("expiry to be counted", Duration::from_secs(5), || {
-            field(&mut conn, "expired_keys") == 2000
-        });
+        wait_for("expiry", || conn.cmd("DBSIZE") == Value::Int(1));
+        wait_for("expiry to be counted", || field(&mut conn, "expired_keys") == 2000);
         assert_eq!(field(&mut conn, "evicted_keys"), 0);
         assert!(field(&mut conn, "used_memory") < used);
         assert_eq!(conn.cmd("GET lasting").text(), "x");
@@ -312,7 +307,7 @@ fn hashes_with_expiring_fields_leave_no_memory_in_use() {
         conn.send_raw(&with_keys("DEL", batch));
         assert_eq!(conn.read(), Value::Int(1000));
     }
-    wait_for("the memory of 32,000 hashes", Duration::from_secs(5), || {
+    wait_for("the memory of 32,000 hashes", || {
         field(&mut conn, "allocator_allocated") < before + (3 << 19)
     });
 }
@@ -337,7 +332,7 @@ fn tracked_keys_leave_no_memory_in_use() {
     }
     assert_eq!(field(&mut conn, "tracking_total_keys"), 64_000);
     drop(reader);
-    wait_for("the memory of 64,000 tracked keys", Duration::from_secs(20), || {
+    wait_for("the memory of 64,000 tracked keys", || {
         field(&mut conn, "tracking_total_keys") == 0
             && field(&mut conn, "allocator_allocated") < before + (3 << 19)
     });
@@ -359,8 +354,6 @@ fn tracked_keys_that_do_not_exist_leave_room_for_others() {
             }
         }
     }
-    wait_for("names are dropped", Duration::from_secs(10), || {
-        field(&mut conn, "used_memory") < 8 << 20
-    });
+    wait_for("names are dropped", || field(&mut conn, "used_memory") < 8 << 20);
     assert!(invalidations > 0 || matches!(reader.read(), Value::Push(_)));
 }

@@ -2,9 +2,7 @@
 
 use crate::limits::resident;
 use crate::util::{Conn, Server, Value, keys, request, wait_for};
-use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const VALUE_BYTES: usize = 4_000_000;
 
 /// A coordinator that waits indefinitely for its two nodes, a key of 4 MB on the first node, and a key on the second
@@ -69,7 +67,7 @@ fn parts_of_replies_count_while_another_node_is_slow() {
     let slow = Slow::start(&["--maxmemory-clients", "40mb"]);
     slow.nodes[1].freeze();
     let mut small: Vec<Conn> = (0..4).map(|_| slow.mget(1)).collect();
-    wait_for("all parts count", PATIENCE, || slow.held().len() == 4);
+    wait_for("all parts count", || slow.held().len() == 4);
     assert_eq!(slow.evictions(), 0);
     // INFO waits for the nodes, but its values for this server are from now.
     let mut info = slow.coordinator.conn();
@@ -78,7 +76,7 @@ fn parts_of_replies_count_while_another_node_is_slow() {
     let mut most = 0;
     for number in 1..=8 {
         let mut largest = slow.mget(7);
-        wait_for("the largest is closed", PATIENCE, || {
+        wait_for("the largest is closed", || {
             most = most.max(resident(&slow.coordinator).saturating_sub(before));
             slow.evictions() == number
         });
@@ -99,7 +97,7 @@ fn parts_of_replies_count_while_another_node_is_slow() {
     }
     let mut conn = slow.coordinator.conn();
     assert_eq!(field(&conn.cmd("INFO").text(), "evicted_clients"), 8);
-    wait_for("nothing is held any more", PATIENCE, || slow.held().is_empty());
+    wait_for("nothing is held any more", || slow.held().is_empty());
 }
 
 /// If the coordinator executes a part of a transaction itself, the replies are buffered at the client's connection.
@@ -121,11 +119,11 @@ fn parts_of_a_transaction_count_while_another_node_is_slow() {
     // The second transaction has a command that the coordinator executes.
     for (evicted, own) in ["PING", "CLIENT SETNAME x"].into_iter().enumerate() {
         let mut small = exec(2, own);
-        wait_for("its parts count", PATIENCE, || slow.held().len() == 1);
+        wait_for("its parts count", || slow.held().len() == 1);
         let held = slow.held()[0];
         assert!((2 * VALUE_BYTES as u64..3 * VALUE_BYTES as u64).contains(&held), "{held}");
         let mut largest = exec(4, own);
-        wait_for("the larger one is closed", PATIENCE, || slow.evictions() == evicted + 1);
+        wait_for("the larger one is closed", || slow.evictions() == evicted + 1);
         assert!(largest.closed());
         assert_eq!(slow.held(), [held]);
         slow.nodes[1].thaw();
@@ -133,7 +131,7 @@ fn parts_of_a_transaction_count_while_another_node_is_slow() {
         assert_eq!(reply.items().len(), 4);
         assert_eq!(reply.items()[1].text().len(), VALUE_BYTES);
         drop(small);
-        wait_for("nothing is held any more", PATIENCE, || slow.held().is_empty());
+        wait_for("nothing is held any more", || slow.held().is_empty());
         slow.nodes[1].freeze();
     }
 }

@@ -170,12 +170,12 @@ fn whoever_sends_too_much_without_reading_is_closed_and_the_log_says_so() {
         let written = write_until_closed(server, &set, 320 << 20);
         assert!(written > 256 << 20, "closed after {written} bytes");
         let warning = "client sends requests but does not read the replies: connection closed";
-        wait_for("a warning", PATIENCE, || server.stderr().contains(warning));
+        wait_for("a warning", || server.stderr().contains(warning));
         let log = server.stderr();
         let line = log.lines().find(|line| line.contains(warning)).unwrap();
         assert!(line.contains("WARN") && line.contains("limit=268435456"), "{line}");
         assert!(line.contains("client=\"127.0.0.1:") && line.contains("bytes=268"), "{line}");
-        wait_for("its memory back", PATIENCE, || resident(server) < before + (64 << 20));
+        wait_for("its memory back", || resident(server) < before + (64 << 20));
         assert_eq!(server.conn().cmd("PING"), Value::Simple("PONG".into()));
     });
 }
@@ -187,6 +187,6 @@ fn little_is_read_ahead_before_a_client_has_authenticated() {
         let written = write_until_closed(server, b"PING\r\n", 64 << 20);
         let grown = resident(server).saturating_sub(before);
         assert!(grown < 16 << 20, "{grown} bytes for {written}");
-        wait_for("a warning", PATIENCE, || server.stderr().contains(" limit=1048576"));
+        wait_for("a warning", || server.stderr().contains(" limit=1048576"));
     });
 }

@@ -364,7 +364,7 @@ fn expired_keys_free_their_memory_soon() {
         pipeline(&mut conn, requests);
         let set = Instant::now();
         assert_eq!(field(&mut conn, "evicted_keys"), 0);
-        wait_for("expiry", Duration::from_secs(10), || conn.cmd("DBSIZE") == Value::Int(0));
+        wait_for("expiry", || conn.cmd("DBSIZE") == Value::Int(0));
         assert_eq!(field(&mut conn, "expired_keys"), round * 20_000);
         // The last key expires after 1.5 s.
         set.elapsed().saturating_sub(Duration::from_millis(1500))

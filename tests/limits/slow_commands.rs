@@ -113,7 +113,7 @@ fn a_frozen_node_is_noticed_by_those_who_wait_for_a_slow_command() {
     }
     assert!(began.elapsed() < 6 * TIMEOUT, "{:?}", began.elapsed());
     node.thaw();
-    wait_for("the node is back", Duration::from_secs(10), || {
+    wait_for("the node is back", || {
         slow.cmd("BITCOUNT k") == Value::Int(5) && fast.cmd("GET k").text() == "v"
     });
 }

@@ -74,7 +74,7 @@ fn failed_proofs_are_logged() {
     }
     assert!(introduce(&mut conn, "guesser", &node.addr, Some("secret")));
     assert_eq!(conn.cmd("PING"), Value::Simple("PONG".into()));
-    wait_for("the log", PROMPT, || !told(&node).is_empty());
+    wait_for("the log", || !told(&node).is_empty());
 }
 
 #[test]

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 const DATA: &str = "/page/live.json";
 const GUARDED: [&str; 5] = ["/", DATA, "/stats.json", "/metrics", "/metrics/server"];
-const LIMIT: Duration = Duration::from_secs(30);
 
 fn page_of(up: &Server) -> Option<String> {
     let rest = up.stdout.iter().find_map(|line| line.strip_prefix("Live page: http://"))?;
@@ -33,7 +32,7 @@ fn data(addr: &str) -> Json {
 }
 
 fn wait_for_problem(addr: &str, text: &str) {
-    wait_for(text, LIMIT, || data(addr)["problems"].to_string().contains(text));
+    wait_for(text, || data(addr)["problems"].to_string().contains(text));
 }
 
 #[test]
@@ -123,7 +122,7 @@ fn its_data_has_rates_and_no_values() {
     conn.args(&[b"get", b"k\xff"]);
     conn.cmd("GET missing");
     conn.cmd("ECHO confidential");
-    wait_for("three points", LIMIT, || data(&addr)["points"][2].is_object());
+    wait_for("three points", || data(&addr)["points"][2].is_object());
     let all = data(&addr);
     assert_eq!(all["points"][1]["hit_ratio"], 0.5, "{all}");
     assert_eq!(all["points"][2]["requests"], 0.0, "its own do not count: {all}");

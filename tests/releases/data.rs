@@ -44,10 +44,10 @@ fn goes_on(cluster: &str) {
         let start = |line: &Json| Server::spawn_command(member(&dir, line.as_str().unwrap()));
         let members: Vec<Server> = lines.map(start).collect();
         let mut conn = members[0].conn();
-        wait_for("the same coordinators vote", AGREE, || {
+        wait_for("the same coordinators vote", || {
             voters(&overview(&mut conn)).is_superset(&voters(before))
         });
-        wait_for("the cluster serves", AGREE, || conn.cmd("SET a 1") == ok());
+        wait_for("the cluster serves", || conn.cmd("SET a 1") == ok());
         wait_settled(&members[0], 1);
         let after = overview(&mut conn);
         for field in ["id", "cluster", "nodes"] {
@@ -137,7 +137,7 @@ fn replies_the_same(servers: &str) {
         }
         ask(&addr, &stop);
         for server in &mut servers {
-            assert!(server.wait_exit(AGREE).success(), "{}", server.stderr());
+            assert!(server.wait_exit().success(), "{}", server.stderr());
         }
     }
 }
@@ -169,7 +169,7 @@ fn the_backups_of_e5724694() {
         let line = format!("server --bind 127.0.0.1 --port {port} --requirepass secret");
         let (_server, addr) = start_all(&dir, &[line]);
         let ping = ["-a", "secret", "PING"].map(str::to_owned);
-        wait_for("the server", AGREE, || ask(&addr, &ping) == "PONG\n");
+        wait_for("the server", || ask(&addr, &ping) == "PONG\n");
         run(&mut member(&dir, &format!("restore cache.backup {addr} -a secret")), b"").ok();
         assert_replies(&addr, &read(&dir.path().join("stored.json")));
     }
@@ -216,7 +216,7 @@ fn a_newer_format_is_refused_as_newer_and_kept() {
         let file = dir.path().join("coordinator-1").join(name);
         std::fs::write(&file, newer.to_string()).unwrap();
         let (mut server, _) = Server::launch(&mut member(&dir, line));
-        assert_eq!(server.wait_exit(AGREE).code(), Some(1), "{name}");
+        assert_eq!(server.wait_exit().code(), Some(1), "{name}");
         let said = server.last_words();
         assert!(said.contains(&format!("{name} was written by a newer release")), "{said}");
         assert!(!said.contains("damaged"), "{said}");

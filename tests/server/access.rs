@@ -60,7 +60,7 @@ fn reload(server: &Server) {
     let count = || server.stderr().matches("configuration reloaded").count();
     let before = count();
     server.signal("HUP");
-    wait_for("the reload", LIMIT, || count() > before);
+    wait_for("the reload", || count() > before);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn sighup_does_not_open_a_server_that_a_command_has_closed() {
     send(&mut server.conn(), &["ACL SETUSER default resetpass >one"]);
     fs::write(site.path("redis.conf"), "user app on >secret +@all\n").unwrap();
     server.signal("HUP");
-    wait_for("the refusal", LIMIT, || server.stderr().contains("stays as it was"));
+    wait_for("the refusal", || server.stderr().contains("stays as it was"));
     assert_only(&server, "one", &[""]);
 }
 

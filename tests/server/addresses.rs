@@ -72,7 +72,7 @@ fn machines_whose_own_names_are_loopback() {
     on_network(|site| {
         let mut server =
             launch(site, 1, &format!("127.0.1.1 m#\n{NAMES}"), "--join m1,m2,m3 --bind m1").0;
-        assert_eq!(server.wait_exit(LIMIT).code(), Some(2));
+        assert_eq!(server.wait_exit().code(), Some(2));
         assert!(
             server.last_words().contains("listens on 127.0.1.1, which m2 cannot reach"),
             "{}",
@@ -117,7 +117,7 @@ fn two_servers_with_one_address_are_an_error() {
     let mut servers = site.three("");
     store(&mut servers[0].conn(), 100);
     let mut fourth = site.machine(4, "--cluster-announce @2").0;
-    assert_eq!(fourth.wait_exit(LIMIT).code(), Some(1));
+    assert_eq!(fourth.wait_exit().code(), Some(1));
     let (words, id) = (fourth.last_words(), servers[1].conn().cmd("SENTINEL MYID").text());
     assert!(
         words.contains(&format!("two servers announce {}", site.addr(2))) && words.contains(&id),
@@ -137,7 +137,7 @@ fn machines_that_spell_one_address_differently_are_an_error() {
             let mut servers = [1, 2].map(|it| launch(site, it, NAMES, &flags)).map(Starting::ready);
             let mut third =
                 launch(site, 3, NAMES, &format!("{flags} --cluster-announce {announced}")).0;
-            assert_eq!(third.wait_exit(LIMIT).code(), Some(1));
+            assert_eq!(third.wait_exit().code(), Some(1));
             let words = third.last_words();
             assert!(
                 words.contains("two servers announce") && words.contains("the one on 10.77.0.2"),

@@ -172,8 +172,8 @@ fn the_files_of_redis_are_taken_over_once() {
         // A client that waits only for PONG sees all keys, too.
         let starting =
             site.launch(&format!("server --bind @1 --port {PORT} {flags}"), site.addr(1));
-        wait_for("the port", LIMIT, || Conn::try_tcp(&site.addr(1)).is_some());
-        wait_for("PONG", LIMIT, || Conn::tcp(&site.addr(1)).cmd("PING").text() == "PONG");
+        wait_for("the port", || Conn::try_tcp(&site.addr(1)).is_some());
+        wait_for("PONG", || Conn::tcp(&site.addr(1)).cmd("PING").text() == "PONG");
         assert_stored(&mut Conn::tcp(&site.addr(1)), 1000);
         drop(starting.ready());
 

@@ -30,7 +30,7 @@ fn a_full_disk_allows_a_stop_and_turning_the_log_off() {
         };
         let write_until_refused = |server: &Server| {
             let (mut conn, value) = (server.conn(), noise(500_000));
-            wait_for("-MISCONF", LIMIT, || {
+            wait_for("-MISCONF", || {
                 fill(&disk);
                 conn.args(&[b"SET", b"large", &value]).text().starts_with("MISCONF")
             });
@@ -39,14 +39,14 @@ fn a_full_disk_allows_a_stop_and_turning_the_log_off() {
         store(&mut servers[0].conn(), 500);
         write_until_refused(&servers[0]);
         if count == 1 {
-            wait_for("the next check of the slot table", LIMIT, || {
+            wait_for("the next check of the slot table", || {
                 fill(&disk);
                 servers[0].stderr().contains("the slot table cannot be written")
             });
         }
         servers.iter().for_each(|server| server.signal("TERM"));
         for mut server in servers {
-            assert!(server.wait_exit(LIMIT).success(), "{}", server.stderr());
+            assert!(server.wait_exit().success(), "{}", server.stderr());
         }
 
         fs::remove_file(format!("{}/filler", disk.path)).unwrap();
@@ -59,7 +59,7 @@ fn a_full_disk_allows_a_stop_and_turning_the_log_off() {
         }
         fill(&disk);
         assert_eq!(conn.cmd("CONFIG SET appendonly no"), ok());
-        wait_for("writes are accepted", LIMIT, || conn.cmd("SET large 1") == ok());
+        wait_for("writes are accepted", || conn.cmd("SET large 1") == ok());
         assert_stored(&mut conn, 500);
     }
 }
@@ -76,7 +76,7 @@ fn logs_are_the_only_files_of_keys_that_restarts_leave() {
         site.wait_even(&[1, 2, 3]);
     }
     for node in (1..=3).flat_map(|it| [format!("{it}/node-1"), format!("{it}/standby-1")]) {
-        wait_for(&format!("{node} has only its log"), LIMIT, || {
+        wait_for(&format!("{node} has only its log"), || {
             let paths = fs::read_dir(site.path(&node)).unwrap().map(|it| it.unwrap().path());
             let has_keys =
                 |path: &PathBuf| path.extension().is_some_and(|it| it == "log" || it == "snapshot");
@@ -100,6 +100,6 @@ fn rules_apply_beside_a_log_only_if_they_were_given() {
         assert_eq!(setting(&mut conn, "recovery"), "latest");
         assert_eq!(conn.cmd(&format!("CONFIG SET {change}")), ok());
         assert_eq!(conn.cmd("FLUSHALL"), ok());
-        wait_for("a snapshot", LIMIT, has_saved);
+        wait_for("a snapshot", has_saved);
     }
 }

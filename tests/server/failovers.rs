@@ -146,7 +146,7 @@ impl Clients {
     pub(super) fn advance(&self) {
         let aims: Vec<_> = self.all.iter().map(|it| it.steps.load(Relaxed) + 2 * KEYS).collect();
         for (client, aim) in self.all.iter().zip(aims) {
-            wait_for("the clients", LIMIT, || {
+            wait_for("the clients", || {
                 client.steps.load(Relaxed) > aim || client.thread.is_finished()
             });
         }
@@ -279,7 +279,7 @@ fn blocked_clients_wait_while_their_server_cannot_confirm_the_users() {
         });
         conn
     }));
-    wait_for("all block", LIMIT, || {
+    wait_for("all block", || {
         follower.conn().cmd("INFO clients").text().contains("blocked_clients:24")
     });
     // The follower finds the elements when its grant has ended, and before the leader renews the grant.
@@ -312,7 +312,7 @@ fn a_node_without_a_standby_outlasts_a_lease_that_ends_before_its_reply() {
         let voters = status["status"]["group"]["voters"].as_array().into_iter().flatten();
         voters.filter(|it| it["is_voter"] == true).count() == 3
     });
-    wait_for("a standby", LIMIT, || site.run("cluster status @1:7379").out.contains("1/3 in sync"));
+    wait_for("a standby", || site.run("cluster status @1:7379").out.contains("1/3 in sync"));
     let (status, leader) = (site.run("cluster status @1:7379").out, site.leader());
     let owner = |number| format!("{}:18379", site.host(number));
     let lacks_standby = |number| {

@@ -69,11 +69,11 @@ fn try_start(site: &Site, flags: &str) -> Result<i64, String> {
     let line = format!("server --bind @1 --port {PORT} {flags}");
     let Starting(mut server, lines, addr) = site.launch(&line, site.addr(1));
     let is_ready = || lines.try_iter().any(|line| line.starts_with("Ready"));
-    wait_for("the start", LIMIT, || is_ready() || !server.alive());
+    wait_for("the start", || is_ready() || !server.alive());
     if server.alive() {
         return Ok(Conn::tcp(&addr).cmd("DBSIZE").int());
     }
-    assert_eq!(server.wait_exit(LIMIT).code(), Some(1));
+    assert_eq!(server.wait_exit().code(), Some(1));
     Err(server.last_words())
 }
 
@@ -284,7 +284,7 @@ fn the_slots_of_a_cluster_wait_if_their_only_copy_is_damaged() {
         wait_logged(&third, "damaged.log is damaged");
         site.wait_status(3, |status| status["warnings"].to_string().contains("slots_wait"));
         third.signal("TERM");
-        third.wait_exit(LIMIT);
+        third.wait_exit();
     }
     fs::remove_file(site.path("3/node-1/damaged.log")).unwrap();
     fs::write(log, whole).unwrap();
@@ -302,7 +302,7 @@ fn a_server_of_a_cluster_keeps_the_file_of_a_newer_release() {
     newer[17..29].copy_from_slice(&[&versions[..], &sum].concat());
     fs::write(&log, &newer).unwrap();
     let mut first = site.machine(1, LOG).0;
-    assert_eq!(first.wait_exit(LIMIT).code(), Some(1));
+    assert_eq!(first.wait_exit().code(), Some(1));
     assert!(first.last_words().contains("newer release"));
     assert!(fs::read(log).unwrap() == newer);
 }

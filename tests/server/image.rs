@@ -17,7 +17,7 @@ fn start(site: &Site, flags: &str, number: usize) -> Server {
     command.env("LARDER_HEALTH_SOCKET", site.path("health"));
     let (server, lines) = Server::launch(&mut command);
     let server = Starting(server, lines, site.addr(number)).ready();
-    wait_for("the health check", LIMIT, || {
+    wait_for("the health check", || {
         let socket = UnixStream::connect(site.path("health")).unwrap();
         ask(socket, "GET /healthz HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 200")
     });
@@ -58,7 +58,7 @@ fn the_defaults_apply_and_their_metrics_port_may_be_taken() {
     let mut conn = server.conn();
     assert_eq!(conn.cmd("AUTH secret"), ok());
     assert_stored(&mut conn, 100);
-    wait_for("a warning", LIMIT, || server.stderr().contains("Prometheus cannot scrape"));
+    wait_for("a warning", || server.stderr().contains("Prometheus cannot scrape"));
 }
 
 #[test]

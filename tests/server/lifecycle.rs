@@ -14,7 +14,7 @@ fn a_server_that_does_not_serve_yet_says_so_in_every_way() {
     let site = Site::new();
     let first = site.machine(1, "--metrics @1:9000");
     let [sentinel, metrics] = [SENTINEL_PORT, 9000].map(|port| format!("{}:{port}", site.host(1)));
-    wait_for("the ports", LIMIT, || Conn::try_tcp(&sentinel).is_some());
+    wait_for("the ports", || Conn::try_tcp(&sentinel).is_some());
     let mut conn = Conn::tcp(&site.addr(1));
     let mut says_loading = || {
         let lines = ["PING", "GET key", "MGET a b", "CONFIG GET maxmemory", "PUBLISH a b"];
@@ -64,7 +64,7 @@ fn a_restart_gives_clients_no_error_that_redis_would_not() {
                 let server = site.alone(flags);
                 let mut conn = server.conn();
                 store(&mut conn, 5000);
-                wait_for("a blocked client", LIMIT, || {
+                wait_for("a blocked client", || {
                     conn.cmd("INFO clients").text().contains("blocked_clients:1")
                 });
                 stop(server);
@@ -144,7 +144,7 @@ fn pauses_count_again_once_another_process_has_joined() {
     server.freeze();
     std::thread::sleep(Duration::from_secs(2));
     server.thaw();
-    wait_for("the pause is noticed", LIMIT, || server.stderr().contains("did not run for a while"));
+    wait_for("the pause is noticed", || server.stderr().contains("did not run for a while"));
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn a_start_on_a_full_disk_serves_reads_and_loses_nothing() {
         stop(start());
         let server = start();
         fs::remove_file(filler).unwrap();
-        wait_for("writes are accepted", LIMIT, || server.conn().cmd("SET a 1") == ok());
+        wait_for("writes are accepted", || server.conn().cmd("SET a 1") == ok());
         stop(server);
         // What fills the disk may be the remains of the server's own save.
         assert!(
@@ -203,6 +203,6 @@ fn a_start_on_a_full_disk_serves_reads_and_loses_nothing() {
         );
         let server = site.alone(&flags);
         assert_eq!(server.conn().cmd("DBSIZE").int(), 1001);
-        wait_for("writes are accepted", LIMIT, || server.conn().cmd("SET a 2") == ok());
+        wait_for("writes are accepted", || server.conn().cmd("SET a 2") == ok());
     }
 }

@@ -43,7 +43,7 @@ impl Writers {
 
     pub(super) fn wait_progress(&self) {
         let aim = self.count.load(Relaxed) + 200;
-        wait_for("writes", LIMIT, || self.count.load(Relaxed) > aim);
+        wait_for("writes", || self.count.load(Relaxed) > aim);
     }
 
     pub(super) fn check(mut self, server: &Server) {
@@ -114,7 +114,7 @@ fn machines_come_and_go_with_one_command() {
     site.wait_even(&[1, 2, 3, 4]);
     // Its own coordinator is asked.
     site.run(&format!("cluster leave @2 {}", second.addr)).ok();
-    assert!(second.wait_exit(LIMIT).success(), "{}", second.stderr());
+    assert!(second.wait_exit().success(), "{}", second.stderr());
     site.wait_even(&[1, 3, 4]);
 
     // One at another address replaces it.
@@ -222,12 +222,12 @@ fn rebalance_waits_until_the_next_machine_may_stop() {
     assert_eq!(lines.recv_timeout(LIMIT).unwrap(), "2 of 3 nodes are up: waiting for 1 more");
     site.run(&format!("cluster rebalance {} --nodes 2", site.addr(1))).ok();
     servers[2] = site.machine(3, "").ready();
-    assert!(waiting.wait_exit(LIMIT).success(), "{}", waiting.last_words());
+    assert!(waiting.wait_exit().success(), "{}", waiting.last_words());
 
     for number in [1, 2] {
         assert!(servers[number - 1].terminate().success());
         let starting = site.machine(number, "");
-        wait_for("it listens", LIMIT, || Conn::try_tcp(&site.addr(number)).is_some());
+        wait_for("it listens", || Conn::try_tcp(&site.addr(number)).is_some());
         site.run(&rebalance(number)).ok();
         let status = site.run(&format!("cluster status {} --json", site.addr(number))).out;
         let status: Json = serde_json::from_str(&status).unwrap();
@@ -281,9 +281,7 @@ fn a_server_that_ran_alone_becomes_the_first_of_three() {
         if round == 0 {
             servers.iter().for_each(assert_no_warning);
             servers.iter().for_each(|it| it.signal("TERM"));
-            servers
-                .iter_mut()
-                .for_each(|it| assert!(it.wait_exit(LIMIT).success(), "{}", it.stderr()));
+            servers.iter_mut().for_each(|it| assert!(it.wait_exit().success(), "{}", it.stderr()));
         } else if round == 1 {
             servers.iter_mut().for_each(|it| assert!(it.terminate().success(), "{}", it.stderr()));
         } else {
@@ -311,7 +309,7 @@ fn machines_that_ran_alone_join_unless_they_have_keys() {
         if with_keys.len() < 2 {
             site.wait_even(&[1, 2, 3]);
         } else {
-            wait_for("a warning", LIMIT, || {
+            wait_for("a warning", || {
                 servers.iter().any(|it| it.stderr().contains("an empty --dir"))
             });
         }
@@ -336,7 +334,7 @@ fn removing_a_dead_machine_tells_what_does_not_fit() {
     // The cluster knows nothing of the machine after a restart but that it is a voter.
     let mut servers = [first, second];
     site.run(&format!("cluster stop {}", site.addr(1))).ok();
-    servers.iter_mut().for_each(|it| assert!(it.wait_exit(LIMIT).success()));
+    servers.iter_mut().for_each(|it| assert!(it.wait_exit().success()));
     let servers = [1, 2].map(|number| site.machine(number, "")).map(Starting::ready);
     let mut conn = servers[0].conn();
     assert_eq!(conn.cmd("CONFIG SET maxmemory 24mb"), ok());
@@ -389,7 +387,7 @@ fn a_master_changes_only_when_it_fails() {
         all.items().iter().map(|it| it.field("ip").unwrap().text()).collect::<Vec<_>>()
     };
     let hosts = [1, 2, 3].map(|number| site.host(number));
-    wait_for("one name each", LIMIT, || servers.iter().all(|it| masters(it) == hosts));
+    wait_for("one name each", || servers.iter().all(|it| masters(it) == hosts));
     let leader = |server: &Server| {
         let voters = site.run(&format!("cluster voters {}", server.addr)).ok();
         (0..3).find(|at| voters.contains(&format!("led by {}", site.addr(at + 1)))).unwrap()
@@ -406,7 +404,7 @@ fn a_master_changes_only_when_it_fails() {
     let before = masters(&servers[at]);
     servers[at].kill();
     let other = &servers[(at + 1) % 3];
-    wait_for("another master", LIMIT, || !masters(other).contains(&hosts[at]));
+    wait_for("another master", || !masters(other).contains(&hosts[at]));
     assert!(masters(other).iter().zip(&before).all(|(now, old)| now == old || *old == hosts[at]));
 }
 

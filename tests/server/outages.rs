@@ -27,7 +27,7 @@ fn start(site: &Site) -> [Server; 3] {
 fn wait_service(site: &Site, number: usize, serves: bool) {
     let (pong, role, status) =
         if serves { ("PONG", "master", 200) } else { ("CLUSTERDOWN", "slave", 503) };
-    wait_for(&format!("{role} at {number}"), LIMIT, || {
+    wait_for(&format!("{role} at {number}"), || {
         ask(site, number, "PING").text().starts_with(pong)
             && ask(site, number, "INFO replication").text().contains(&format!("role:{role}"))
             && ask(site, number, "ROLE").items()[0].text() == role
@@ -43,7 +43,7 @@ fn requests_do_not_wait_for_a_majority_that_is_gone() {
     servers[1].kill();
     servers[2].freeze();
     wait_service(&site, 1, false);
-    wait_for("the end of old connections", LIMIT, || idle.closed());
+    wait_for("the end of old connections", || idle.closed());
     let master = ask(&site, 1, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
     assert!(master.text().starts_with("MASTERDOWN"), "{master:?}");
     let (mut conn, began) = (servers[0].conn(), Instant::now());
@@ -76,9 +76,7 @@ fn a_cluster_with_users_gives_the_same_answers() {
     assert_eq!(ask(&site, 1, "ACL SETUSER app on >secret ~* +@all").text(), "OK");
     let leader = site.leader();
     (1..=3).filter(|&it| it != leader).for_each(|it| servers[it - 1].freeze());
-    wait_for("doubt about the users", LIMIT, || {
-        matches!(ask(&site, leader, "TIME"), Value::Error(_))
-    });
+    wait_for("doubt about the users", || matches!(ask(&site, leader, "TIME"), Value::Error(_)));
     wait_service(&site, leader, false);
     let refusal = ask(&site, leader, "SET k v").text();
     assert!(refusal.starts_with(&ask(&site, leader, "PING").text()), "{refusal}");
@@ -142,7 +140,7 @@ fn wait_balanced(proxy: &Server, count: usize) {
         Some(conn.try_read(LIMIT)?.text())
     };
     let servers = || (0..6).map(served_by).collect::<Option<std::collections::BTreeSet<_>>>();
-    wait_for("HAProxy", LIMIT, || servers().is_some_and(|it| it.len() == count));
+    wait_for("HAProxy", || servers().is_some_and(|it| it.len() == count));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! One scrape of each server gives Prometheus all that the dashboard and the alerts need, and nothing twice.
 
-use super::{LIMIT, Site, Starting, assert_stored, store};
+use super::{Site, Starting, assert_stored, store};
 use crate::tools::run;
 use crate::util::http::get;
 use crate::util::prometheus::{Prometheus, dashboard_queries};
@@ -40,7 +40,7 @@ fn check_scrapes(conn: &mut Conn, targets: &[String]) -> Prometheus {
         // Some lines are hidden while they are 0, and a lone server has no standby.
         let query = query.trim_end_matches(" > 0");
         if targets.len() > 1 || !query.starts_with("larder_standby_memory") {
-            wait_for(query, LIMIT, || {
+            wait_for(query, || {
                 let is_filled = !prometheus.query(query).is_empty();
                 if !is_filled {
                     // Estimates appear only after enough reads.

@@ -45,7 +45,7 @@ fn the_recipe_works_without_a_warning() {
         let script = if language == "python" { python } else { format!("{exports}{code}") };
         if code.contains("cluster status") {
             let status = || run_within(&mut shell(&site, &script), b"", LIMIT).out;
-            wait_for("the standbys", LIMIT, || status().contains("3/3 in sync"));
+            wait_for("the standbys", || status().contains("3/3 in sync"));
         }
         let output = run_within(&mut shell(&site, &script), b"", 2 * LIMIT);
         assert_eq!(output.code, Some(0), "{code}{}{}", output.out, output.err);
@@ -58,7 +58,7 @@ fn the_recipe_works_without_a_warning() {
         exports.extend(code.split_inclusive('\n').filter(|it| it.trim().starts_with("export")));
     }
     assert!(
-        printed.contains("the machine has left") && servers[1].wait_exit(LIMIT).success(),
+        printed.contains("the machine has left") && servers[1].wait_exit().success(),
         "{printed}"
     );
     let get =

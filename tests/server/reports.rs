@@ -1,6 +1,6 @@
 //! MONITOR, SLOWLOG and INFO are those of one Redis, although several members do the work.
 
-use super::{LIMIT, Site, store};
+use super::{Site, store};
 use crate::util::{Conn, Server, Value, ok, wait_for};
 use std::collections::BTreeMap;
 
@@ -100,9 +100,9 @@ fn info_has_the_fields_of_redis_also_within_a_script() {
     let (mut conn, mut blocked) = (server.conn(), server.conn());
     store(&mut conn, 100);
     blocked.send("BLPOP queue 0");
-    wait_for("the key is awaited", LIMIT, || number(&mut conn, "total_blocking_keys") == 1.0);
-    wait_for("the log has the keys", LIMIT, || number(&mut conn, "aof_current_size") > 500.0);
-    wait_for("all is written", LIMIT, || number(&mut conn, "aof_buffer_length") == 0.0);
+    wait_for("the key is awaited", || number(&mut conn, "total_blocking_keys") == 1.0);
+    wait_for("the log has the keys", || number(&mut conn, "aof_current_size") > 500.0);
+    wait_for("all is written", || number(&mut conn, "aof_buffer_length") == 0.0);
     for name in ["aof_base_size", "total_reads_processed", "total_writes_processed"] {
         assert!(number(&mut conn, name) > 0.0, "{name}");
     }
@@ -141,7 +141,7 @@ fn three_servers_together_report_everything_once() {
 
     let before = number(&mut conn, "aof_current_size");
     store(&mut conn, 1000);
-    wait_for("the logs grow", LIMIT, || number(&mut conn, "aof_current_size") > before + 1000.0);
+    wait_for("the logs grow", || number(&mut conn, "aof_current_size") > before + 1000.0);
     assert!(number(&mut conn, "aof_base_size") > 0.0);
 }
 

@@ -125,7 +125,7 @@ fn three_servers_execute_requests_for_their_own_keys_themselves() {
     // A blocked client follows its key to another machine.
     let mut writer = servers[1].conn();
     conn.send(&format!("BLPOP {tag}queue 0"));
-    wait_for("it waits", LIMIT, || counter(&mut servers[0].conn(), "blocked_clients") == 1);
+    wait_for("it waits", || counter(&mut servers[0].conn(), "blocked_clients") == 1);
     let refusal = site.run(&format!("cluster failover @1 {}", site.addr(2))).err;
     let node = format!("name its node, {}:{}", site.host(1), PORT + 11_000);
     assert!(refusal.contains(&node), "{refusal}");
@@ -134,7 +134,7 @@ fn three_servers_execute_requests_for_their_own_keys_themselves() {
     let standby = writer.cmd(&format!("LARDER FAILOVER {}:{}", site.host(1), PORT + 11_000));
     assert!(!matches!(standby, Value::Error(_)), "{standby:?}");
     // The servers soon switch back, so that the status may never show the standby as the owner.
-    wait_for("the switchover", LIMIT, || demotions() > before);
+    wait_for("the switchover", || demotions() > before);
     assert_eq!(writer.cmd(&format!("RPUSH {tag}queue job")).int(), 1);
     assert_eq!(conn.read().items()[1].text(), "job");
     assert!(servers[0].terminate().success());
@@ -157,7 +157,7 @@ fn check_reads(site: &Site, server: &Server, tags: &[&str], write: &str, spares_
     fs::write(site.path("slow"), "hang").unwrap();
     let mut waiting: Vec<_> = tags.iter().map(|tag| send(write.replace('@', tag))).collect();
     if tags.len() == 1 {
-        wait_for("the write", LIMIT, || writes(&mut conn) > before);
+        wait_for("the write", || writes(&mut conn) > before);
     }
     for tag in tags.iter().filter(|_| spares_others) {
         conn.send_all(&[format!("GET {tag}other"), format!("EXISTS {tag}other {tag}other")]);
@@ -205,9 +205,7 @@ fn begin_endless(server: &Server, key: &str, code: &str) -> Conn {
     let mut conn = server.conn();
     assert_eq!(conn.cmd(&format!("SET {key} whole")), ok());
     conn.send(&format!("EVAL \"{code} while true do end\" 1 {key}"));
-    wait_for("-BUSY", LIMIT, || {
-        server.conn().cmd(&format!("GET {key}")).text().starts_with("BUSY")
-    });
+    wait_for("-BUSY", || server.conn().cmd(&format!("GET {key}")).text().starts_with("BUSY"));
     conn
 }
 
@@ -217,9 +215,9 @@ fn a_script_that_holds_up_a_stop_can_be_killed() {
     let mut server = site.alone("--dir data --busy-reply-threshold 50");
     let _script = begin_endless(&server, "k", "");
     server.signal("TERM");
-    wait_for("the stop", LIMIT, || server.conn().cmd("PING").text().starts_with("LOADING"));
+    wait_for("the stop", || server.conn().cmd("PING").text().starts_with("LOADING"));
     assert_eq!(server.conn().cmd("SCRIPT KILL"), ok());
-    assert!(server.wait_exit(LIMIT).success(), "{}", server.stderr());
+    assert!(server.wait_exit().success(), "{}", server.stderr());
     assert_eq!(site.alone("--dir data").conn().cmd("GET k").text(), "whole");
 }
 
@@ -231,8 +229,8 @@ fn three_servers_keep_no_part_of_a_script_that_a_shutdown_ends() {
     let _script = begin_endless(&servers[0], key, "redis.call('set',KEYS[1],'half')");
     let mut operator = servers[0].conn();
     operator.send("SHUTDOWN NOSAVE");
-    servers[0].wait_exit(LIMIT);
+    servers[0].wait_exit();
     let get = || servers[1].conn().cmd(&format!("GET {key}"));
-    wait_for("the takeover", LIMIT, || !matches!(get(), Value::Error(_)));
+    wait_for("the takeover", || !matches!(get(), Value::Error(_)));
     assert_eq!(get().text(), "whole");
 }

@@ -122,22 +122,20 @@ fn a_full_cache_levels_off_and_keeps_its_hits() {
         // Both k0 and k1 match, but only k0 is returned.
         assert_eq!(run(conn, "FT.SEARCH i @n<2 SORTBY n LIMIT 0 1").items()[1].text(), "k0");
         sizes.push(report(conn)["bytes"].as_u64().unwrap());
-        wait_for("the limit", LIMIT, || info(conn, "used_memory") <= LIMIT_BYTES);
+        wait_for("the limit", || info(conn, "used_memory") <= LIMIT_BYTES);
     }
     assert_eq!(found(conn, "@n<2"), ["k0"]);
     assert!(
         sizes[30..].iter().all(|it| (LIMIT_BYTES / 4..LIMIT_BYTES * 3 / 4).contains(it)),
         "{sizes:?}"
     );
-    wait_for("the end of eviction", LIMIT, || count(conn) == run(conn, "DBSIZE").int());
+    wait_for("the end of eviction", || count(conn) == run(conn, "DBSIZE").int());
     assert!(site.run(&format!("stats {}", site.addr(1))).out.contains("Index i: "));
 
     // A second index does not fit, until keys may be evicted for it.
     _ = ["CONFIG SET maxmemory-policy noeviction", &CREATE.replace(" i ", " j ")]
         .map(|it| run(conn, it));
-    wait_for("the refusal", LIMIT, || {
-        conn.cmd("FT.SEARCH j * TIMEOUT 300").text().starts_with("OOM")
-    });
+    wait_for("the refusal", || conn.cmd("FT.SEARCH j * TIMEOUT 300").text().starts_with("OOM"));
     assert!(info(conn, "used_memory") < LIMIT_BYTES * 11 / 10);
     assert!(site.run(&format!("stats {}", site.addr(1))).out.contains("waiting for memory"));
     run(conn, "CONFIG SET maxmemory-policy allkeys-lru");
@@ -147,7 +145,7 @@ fn a_full_cache_levels_off_and_keeps_its_hits() {
         .map(|it| run(conn, it));
     _ = ["FT.DROPINDEX k DD", "FT.DROPINDEX j", "FT.DROPINDEX i"].map(|it| run(conn, it));
     assert_eq!(run(conn, "DBSIZE").int(), 0);
-    wait_for("free memory", LIMIT, || info(conn, "used_memory") < empty + (1 << 20));
+    wait_for("free memory", || info(conn, "used_memory") < empty + (1 << 20));
 }
 
 fn slow_search(timeout_ms: u32) -> String {
@@ -165,7 +163,7 @@ fn a_slow_query_does_not_hold_up_a_stop() {
     conn.send(&slow_search(60_000));
     assert_eq!(conn.try_read(Duration::from_secs(1)), None);
     server.signal("TERM");
-    assert!(server.wait_exit(Duration::from_secs(20)).success());
+    assert!(server.wait_exit_within(Duration::from_secs(20)).success());
 }
 
 #[test]
@@ -253,12 +251,12 @@ fn three_servers_keep_answering_through_moves_failures_and_backups() {
     } {}
     is_done.store(true, Relaxed);
     let keys = 5000 + clients.map(|it| it.join().unwrap() as i64).iter().sum::<i64>();
-    wait_for("the entries of moved slots to go", LIMIT, || report(conn)["keys"] == keys);
+    wait_for("the entries of moved slots to go", || report(conn)["keys"] == keys);
 
     let addr = site.addr(1);
     site.run(&format!("backup all.backup {addr}")).ok();
     site.run(&format!("cluster stop {addr}")).ok();
-    servers.iter_mut().for_each(|it| assert!(it.wait_exit(LIMIT).success()));
+    servers.iter_mut().for_each(|it| assert!(it.wait_exit().success()));
     let servers = [1, 2, 3, 4].map(|it| site.machine(it, FLAGS)).map(Starting::ready);
     let conn = &mut servers[3].conn();
     assert_eq!(count(conn), keys);

@@ -43,9 +43,7 @@ impl Setup {
             start(1, PORT, "repl-diskless-sync-delay 0".to_owned(), &[]),
             start(2, PORT, format!("replicaof {master}"), &[]),
         ];
-        wait_for("the replica", LIMIT, || {
-            servers[0].conn().cmd("INFO").text().contains("state=online")
-        });
+        wait_for("the replica", || servers[0].conn().cmd("INFO").text().contains("state=online"));
         let watch = format!(
             "sentinel monitor mymaster {master} 2\nsentinel down-after-milliseconds mymaster 1000\n\
              sentinel failover-timeout mymaster 3000"
@@ -123,7 +121,7 @@ fn next_switch(conn: &mut Conn) -> String {
 fn clients_follow_the_master_beside_real_sentinels() {
     for start in [Setup::redis, Setup::larder] {
         let mut setup = start();
-        wait_for("the Sentinels know each other", LIMIT, || {
+        wait_for("the Sentinels know each other", || {
             setup.conns().all(|mut it| it.cmd("SENTINEL SENTINELS mymaster").items().len() == 2)
         });
         let old = redisson(&setup);
@@ -140,7 +138,7 @@ fn clients_follow_the_master_beside_real_sentinels() {
         setup.servers[at].kill();
         let told = listeners.each_mut().map(next_switch);
         let new: Vec<_> = told[0].split(' ').skip(3).collect();
-        wait_for("all agree", LIMIT, || {
+        wait_for("all agree", || {
             setup
                 .conns()
                 .all(|mut it| matches!(&it.cmd(ADDRESS), it @ Value::Array(_) if texts(it) == new))
@@ -183,10 +181,9 @@ fn the_port_for_clients_tells_the_same_beside_real_sentinels() {
         }
     }
     let other = &servers[(at + 1) % 3];
-    wait_for("another master", LIMIT, || shard(other)[0] != old[0]);
+    wait_for("another master", || shard(other)[0] != old[0]);
     wait_for(
         "both tell it",
-        LIMIT,
         || matches!(&other.conn().cmd(ADDRESS), it @ Value::Array(_) if texts(it)[0] == shard(other)[0]),
     );
 }

@@ -23,7 +23,7 @@ fn a_log_of_pages_is_about_as_large_as_their_memory() {
         let mut conn = server.conn();
         for number in numbers {
             let key = format!("page:{number}");
-            wait_for("room", LIMIT, || conn.args(&[b"SET", key.as_bytes(), &page(number)]) == ok());
+            wait_for("room", || conn.args(&[b"SET", key.as_bytes(), &page(number)]) == ok());
         }
         stop(server);
     }
@@ -31,7 +31,7 @@ fn a_log_of_pages_is_about_as_large_as_their_memory() {
     let server = site.alone(flags);
     let mut conn = server.conn();
     conn.cmd("BGREWRITEAOF");
-    wait_for("the rewrite", LIMIT, || conn.cmd("INFO").text().contains("aof_rewrites:1"));
+    wait_for("the rewrite", || conn.cmd("INFO").text().contains("aof_rewrites:1"));
     assert!(size() < 6 << 20, "{}", size());
     stop(server);
     let server = site.alone(flags);
@@ -49,10 +49,8 @@ fn assert_refused_early(site: &Site, line: &str, text: &str) {
         let status = fs::read_to_string(format!("/proc/{}/status", process.pid())).ok()?;
         status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse::<u64>().ok()
     };
-    wait_for("the end", LIMIT, || {
-        peak_kb().inspect(|&kb| assert!(kb < 90_000, "{line}: {kb}")).is_none()
-    });
-    assert_eq!(process.wait_exit(LIMIT).code(), Some(1), "{line}");
+    wait_for("the end", || peak_kb().inspect(|&kb| assert!(kb < 90_000, "{line}: {kb}")).is_none());
+    assert_eq!(process.wait_exit().code(), Some(1), "{line}");
     assert!(process.stderr().contains(text), "{line}: {}", process.stderr());
 }
 

@@ -6,6 +6,7 @@ mod levels;
 use super::*;
 use crate::cluster::load::from_environment;
 use crate::cluster::partition::{HOSTS, Side, enter, ip, three_machines};
+use crate::util::wait_within;
 use clients::Clients;
 use levels::Levels;
 use std::net::TcpStream;
@@ -60,7 +61,7 @@ impl Soak {
     fn restart(&mut self, machines: &[usize], signal: &str) {
         machines.iter().for_each(|&at| self.servers[at].signal(signal));
         for &at in machines {
-            let status = self.servers[at].wait_exit(LIMIT);
+            let status = self.servers[at].wait_exit();
             assert!(status.success() || signal == "KILL", "{status}");
             println!("{}", self.servers[at].last_words());
         }
@@ -69,7 +70,7 @@ impl Soak {
         for (at, server) in starting {
             // On a busy machine, six logs take longer to load than other tests allow for a start.
             let addr = self.site.addr(at + 1);
-            wait_for("the server serves", 2 * LIMIT, || {
+            wait_within("the server serves", 2 * LIMIT, || {
                 TcpStream::connect(&addr).is_ok() && Conn::tcp(&addr).cmd("PING").text() == "PONG"
             });
             self.servers[at] = server.ready();
@@ -94,7 +95,7 @@ impl Soak {
 
     fn set(&self, setting: &str) {
         let line = format!("CONFIG SET {setting}");
-        wait_for(&line, LIMIT, || {
+        wait_for(&line, || {
             let mut conn = self.servers[0].conn();
             conn.send(&line);
             conn.try_read(LIMIT) == Some(ok())

@@ -25,7 +25,7 @@ fn fill_checking(server: &Server, check: fn(Value)) -> i64 {
         (0..50).for_each(|_| check(conn.read()));
     }
     let mut keys = 0;
-    wait_for("the evictions of the last writes", LIMIT, || {
+    wait_for("the evictions of the last writes", || {
         std::thread::sleep(Duration::from_millis(500));
         std::mem::replace(&mut keys, conn.cmd("DBSIZE").int()) == keys
     });
@@ -36,7 +36,7 @@ fn fill_checking(server: &Server, check: fn(Value)) -> i64 {
 #[track_caller]
 fn assert_size(servers: &[Server], keys: i64) {
     let mut size = Value::Null;
-    wait_for("all nodes answer", LIMIT, || {
+    wait_for("all nodes answer", || {
         size = servers[0].conn().cmd("DBSIZE");
         matches!(size, Value::Int(_))
     });
@@ -54,7 +54,7 @@ fn with_metrics(number: usize, flags: &str) -> String {
 
 fn health(site: &Site, number: usize) -> (u16, String) {
     let addr = format!("{}:{METRICS_PORT}", site.host(number));
-    wait_for("it listens", LIMIT, || Conn::try_tcp(&addr).is_some());
+    wait_for("it listens", || Conn::try_tcp(&addr).is_some());
     let page = get(&addr, "/healthz");
     (page.status, page.body)
 }
@@ -76,14 +76,12 @@ fn no_order_of_signals_evicts_a_key() {
             for at in order {
                 servers[at].signal("TERM");
                 if round == 0 {
-                    servers[at].wait_exit(LIMIT);
+                    servers[at].wait_exit();
                 }
                 let most_ms = 1 << random.u32(5..12);
                 std::thread::sleep(Duration::from_millis(random.u64(..most_ms)));
             }
-            servers
-                .iter_mut()
-                .for_each(|it| assert!(it.wait_exit(LIMIT).success(), "{}", it.stderr()));
+            servers.iter_mut().for_each(|it| assert!(it.wait_exit().success(), "{}", it.stderr()));
             if round > 0 {
                 random.shuffle(&mut order);
             }
@@ -121,7 +119,7 @@ fn the_health_check_holds_a_rolling_update_back() {
             let number = if at == 2 { 4 } else { at + 1 };
             fs::rename(site.path(&(at + 1).to_string()), site.path(&number.to_string())).unwrap();
             let starting = site.machine(number, &with_metrics(number, WITH_BOTH));
-            wait_for("it is healthy", LIMIT, || health(&site, number).0 == 200);
+            wait_for("it is healthy", || health(&site, number).0 == 200);
             let status = site.run(&format!("cluster status {} --json", site.addr(number))).out;
             let status: Json = serde_json::from_str(&status).unwrap();
             assert_eq!(status["standbys"]["unprotected_slots"], 0, "{status}");
@@ -136,7 +134,7 @@ fn the_health_check_holds_a_rolling_update_back() {
     assert!(servers[0].terminate().success());
     let _unreachable =
         site.machine(1, &with_metrics(1, &format!("{WITH_BOTH} --cluster-announce @9")));
-    wait_for("the reason", LIMIT, || {
+    wait_for("the reason", || {
         let (status, body) = health(&site, 1);
         assert_eq!(status, 503, "{body}");
         body.contains("cannot connect")
@@ -211,7 +209,7 @@ fn a_plain_cache_counts_what_its_handover_evicts() {
     let evicted = counted(1) + counted(2);
     assert!(evicted > keys / 4);
     assert_eq!(first.conn().cmd("DBSIZE").int(), keys - evicted);
-    wait_for("warnings", LIMIT, || {
+    wait_for("warnings", || {
         [&first, &second].iter().all(|it| it.stderr().contains("keys were evicted"))
     });
 }

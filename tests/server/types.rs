@@ -149,7 +149,7 @@ fn is_a_value_like_any_other(server: &Server, of: &Type, bytes: usize) {
         assert!(other.cmd(&line).text().starts_with("NOPERM"), "{line}");
     }
     run(conn, "PEXPIRE a 1");
-    wait_for("the expiry", LIMIT, || run(conn, "DBSIZE").int() == 4);
+    wait_for("the expiry", || run(conn, "DBSIZE").int() == 4);
 }
 
 fn all_are_values_like_any_other(server: &Server) {
@@ -270,7 +270,7 @@ fn three_servers_keep_them_through_moves_failures_and_backups() {
     let exported = site.run(&format!("export {addr} all.rdb"));
     assert!(exported.code == Some(0) && exported.err.contains("Bloom filters: 48"), "{exported:?}");
     site.run(&format!("cluster stop {addr}")).ok();
-    servers.iter_mut().for_each(|it| assert!(it.wait_exit(LIMIT).success()));
+    servers.iter_mut().for_each(|it| assert!(it.wait_exit().success()));
     let servers = [1, 2, 3, 4].map(|it| site.machine(it, FLAGS)).map(Starting::ready);
     site.wait_even(&[1, 2, 3, 4]);
     assert!(contents(&servers[0]) == expected, "after a restart");

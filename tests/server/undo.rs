@@ -62,7 +62,7 @@ fn a_flush_is_undone_while_the_server_runs_or_after_it_has_stopped() {
         assert_eq!(["SAVE", "SET unsaved 1"].map(|it| conn.cmd(it)), [ok(), ok()]);
         let second = flush(&site, &server, "data") + " data";
         conn.cmd("BGREWRITEAOF");
-        wait_for("the rewrite", LIMIT, || conn.cmd("INFO").text().contains("aof_rewrites:1"));
+        wait_for("the rewrite", || conn.cmd("INFO").text().contains("aof_rewrites:1"));
         restored(&site, &until, 1, &["no file reaches back", "Nothing was restored"]);
         restored(&site, &second, 1, &["too new", "--force"]);
         restored(&site, &format!("--force {second}"), 0, &["501 keys"]);
@@ -213,7 +213,7 @@ fn three_servers_go_back_to_any_moment_and_stand_in_for_damaged_logs() {
     restore(&site, &format!("{until} {}", site.addr(3)), 0, &["503 keys"]);
     assert_stored(&mut conn, 500);
     site.run(&format!("cluster stop {}", site.addr(1))).ok();
-    servers.into_iter().for_each(|mut it| assert!(it.wait_exit(LIMIT).success()));
+    servers.into_iter().for_each(|mut it| assert!(it.wait_exit().success()));
     restored(&site, &until, 0, &["503 keys"]);
 
     for percent in [50, 0] {

@@ -67,11 +67,11 @@ fn cut(cluster: &mut Cluster, disks: &[Disk], random: &mut fastrand::Rng) {
 /// Undoes [`Plot::Move`]. A standby that takes over inherits the lowered share, and keeps it until its own `maxmemory`
 /// changes.
 fn restore_shares(cluster: &Cluster) {
-    let (mut conn, limit) = (cluster.conn(), Duration::from_secs(60));
+    let mut conn = cluster.conn();
     // Until then, the coordinator may have no table, or an outdated one.
-    wait_for("a key is served", limit, || matches!(conn.cmd("GET small:0"), Value::Bulk(_)));
+    wait_for("a key is served", || matches!(conn.cmd("GET small:0"), Value::Bulk(_)));
     let about_usual = format!("CONFIG SET maxmemory {}", (100 << 20) + 1);
-    wait_for("the table has the usual maxmemory", limit, || {
+    wait_for("the table has the usual maxmemory", || {
         let overview = cluster.authority().overview();
         let owners = overview["nodes"].as_array().unwrap().iter().map(|it| &it[0]);
         let lowered = Vec::from_iter(owners.filter(|it| it["capacity"] == 50 << 20));
@@ -191,7 +191,7 @@ fn a_member_whose_disk_fails_refuses_writes_and_can_hand_its_keys_over() {
     let key = cluster.owned_keys("own", 1).swap_remove(0).remove(0);
     disks[0].set("failing", true);
     let mut conn = cluster.conn();
-    wait_for("writes are refused", LIMIT, || {
+    wait_for("writes are refused", || {
         conn.cmd(&format!("SET {key} v")).text().starts_with("MISCONF")
     });
     assert_eq!(info(&mut conn, "aof_last_write_status"), "err");

@@ -62,7 +62,7 @@ fn a_full_disk_leaves_the_previous_file_and_shows() {
         assert_eq!(page.sample(&format!("larder_snapshot_{name}")), Some(1.0), "{name}");
     }
     node.signal("TERM");
-    assert_eq!(node.wait_exit(LIMIT).code(), Some(1));
+    assert_eq!(node.wait_exit().code(), Some(1));
     assert!(node.last_words().contains("there is no final snapshot"));
     assert_eq!(directory.read(LATEST), previous);
     assert_eq!(directory.file("").read_dir().unwrap().count(), 2, "only that and the lock");
@@ -76,8 +76,8 @@ fn begin_endless_save(directory: &Directory) -> (Server, Conn) {
         conn.cmd(line);
     }
     conn.send("EXEC");
-    wait_for("the save begins", LIMIT, || directory.file("latest.snapshot.tmp").exists());
-    wait_for("the script runs", LIMIT, || node.conn().cmd("DBSIZE") != Value::Int(100));
+    wait_for("the save begins", || directory.file("latest.snapshot.tmp").exists());
+    wait_for("the script runs", || node.conn().cmd("DBSIZE") != Value::Int(100));
     (node, conn)
 }
 
@@ -87,7 +87,7 @@ fn a_kill_or_an_interrupted_script_leaves_the_previous_file() {
         let directory = saved(100);
         let (mut node, _conn) = begin_endless_save(&directory);
         node.signal(signal);
-        assert!(!node.wait_exit(LIMIT).success(), "{}", node.last_words());
+        assert!(!node.wait_exit().success(), "{}", node.last_words());
         assert_eq!(directory.node(&["--save", "3600 1"]).conn().cmd("DBSIZE").int(), 100);
         assert!(!directory.file("latest.snapshot.tmp").exists());
     }

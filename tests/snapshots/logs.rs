@@ -91,7 +91,7 @@ fn it_is_turned_on_and_off_while_the_node_serves() {
     assert_eq!(conn.cmd("CONFIG SET appendonly yes appendfsync always"), ok());
     await_info(&mut conn, "aof_rewrite_in_progress", "0");
     assert_eq!([conn.cmd("SET k last"), conn.cmd("CONFIG SET appendonly no")], [ok(), ok()]);
-    wait_for("it is a snapshot", LIMIT, || !directory.file(LOG).exists());
+    wait_for("it is a snapshot", || !directory.file(LOG).exists());
     assert_eq!(conn.cmd("SET k unlogged"), ok());
     node.kill();
 
@@ -112,7 +112,7 @@ fn it_is_rewritten_as_it_grows_and_a_huge_key_changes_meanwhile() {
     let elements: String = (0..1000).map(|number| format!(" {number}")).collect();
     (0..100).for_each(|_| _ = conn.cmd(&format!("RPUSH huge{elements}")).int());
     let mut popped = 0;
-    wait_for("three rewrites", LIMIT, || {
+    wait_for("three rewrites", || {
         fill_with_noise(&mut conn, 1000);
         assert_eq!(conn.cmd("LPOP huge").text(), (popped % 1000).to_string());
         popped += 1;

@@ -194,5 +194,5 @@ fn a_full_disk_refuses_writes_and_serves_reads() {
     conn = node.conn();
     assert_eq!(conn.cmd("DBSIZE").int(), stored as i64);
     fs::remove_file(filler).unwrap();
-    wait_for("writes are accepted", LIMIT, || set(&mut conn, stored) == ok());
+    wait_for("writes are accepted", || set(&mut conn, stored) == ok());
 }

@@ -41,7 +41,7 @@ fn set(cluster: &Cluster, setting: &str) {
 
 #[track_caller]
 fn await_status(cluster: &Cluster, words: &str) {
-    wait_for(words, LIMIT, || {
+    wait_for(words, || {
         let said = cluster_status(&cluster.authority().server.addr).1;
         said.split_whitespace().collect::<Vec<_>>().join(" ").contains(words)
     });
@@ -86,7 +86,7 @@ fn config_set_turns_the_logs_of_a_cluster_on_and_off() {
     has(&conn.cmd("WAITAOF 1 0 0").text(), &["appendonly is disabled"]);
     set(&cluster, "appendonly yes appendfsync always");
     let both = Value::Array(vec![Value::Int(1), Value::Int(1)]);
-    wait_for("both have a log", LIMIT, || conn.cmd("WAITAOF 0 1 100") == both);
+    wait_for("both have a log", || conn.cmd("WAITAOF 0 1 100") == both);
     has(&conn.cmd("BGREWRITEAOF").text(), &["started"]);
     await_info(&mut conn, "aof_rewrites", "2");
     await_progress(&mut conn);
@@ -97,14 +97,10 @@ fn config_set_turns_the_logs_of_a_cluster_on_and_off() {
     assert!(found.iter().flatten().zip(seen.iter().flatten()).all(|(found, seen)| found >= seen));
     cluster.assert_small_keys(2000);
     wait_in_sync(&cluster, 1);
-    wait_for("the standby's old log is superseded", LIMIT, || {
-        directories.iter().all(|it| kept(it) == 0)
-    });
+    wait_for("the standby's old log is superseded", || directories.iter().all(|it| kept(it) == 0));
     set(&cluster, "appendonly no");
-    wait_for("no log is left", LIMIT, || directories.iter().all(|it| !it.file(LOG).exists()));
-    wait_for("the table knows", LIMIT, || {
-        matches!(cluster.conn().cmd("WAITAOF 1 0 1"), Value::Error(_))
-    });
+    wait_for("no log is left", || directories.iter().all(|it| !it.file(LOG).exists()));
+    wait_for("the table knows", || matches!(cluster.conn().cmd("WAITAOF 1 0 1"), Value::Error(_)));
     assert_eq!(cluster.conn().cmd("DEL small:0").int(), 1);
     crash_and_restart(&mut cluster);
     assert_eq!(cluster.conn().cmd("DBSIZE").int(), 0);
@@ -123,7 +119,7 @@ fn a_log_needs_a_directory_at_each_node_and_feature_level_2() {
     let (home, directory) = (Home::new(), Directory::new());
     let old = home.coordinator_at_level_1();
     let mut node = home.node(&[&old.control], &directory.flags(LOGS));
-    assert_eq!(node.server.wait_exit(LIMIT).code(), Some(1));
+    assert_eq!(node.server.wait_exit().code(), Some(1));
     has(&node.server.last_words(), &["larder cluster upgrade"]);
     has(&old.server.conn().cmd("CONFIG SET appendonly yes").text(), &["larder cluster upgrade"]);
 }

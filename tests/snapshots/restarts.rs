@@ -16,7 +16,7 @@ fn every_orderly_stop_keeps_keys_deadlines_and_functions() {
         } else {
             node.signal(way)
         }
-        assert!(node.wait_exit(LIMIT).success(), "{}", node.last_words());
+        assert!(node.wait_exit().success(), "{}", node.last_words());
         node = directory.node(&[]);
         let conn = &mut node.conn();
         assert_eq!(info(conn, "rdb_changes_since_last_save"), "0");
@@ -42,7 +42,7 @@ fn recency_is_kept_and_time_goes_on() {
     let mut conn = node.conn();
     assert!((4990..5200).contains(&conn.cmd("OBJECT IDLETIME old").int()));
     assert!(conn.cmd("OBJECT IDLETIME new").int() < 200);
-    wait_for("the key expires", LIMIT, || conn.cmd("DBSIZE").int() == 2);
+    wait_for("the key expires", || conn.cmd("DBSIZE").int() == 2);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn an_overwritten_value_does_not_come_back() {
         } else {
             node.signal(way)
         }
-        node.wait_exit(LIMIT);
+        node.wait_exit();
         let node = directory.node(&[]);
         assert_eq!(node.conn().cmd("GET k"), Value::Null, "{way}");
         assert_eq!(node.conn().cmd("SAVE"), ok());

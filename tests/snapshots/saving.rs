@@ -15,7 +15,7 @@ fn a_snapshot_under_writes_is_the_state_of_one_moment() {
                 redis.call('ZPOPMIN', KEYS[3]) return n\" 3 {a}count {a}list {a}big";
     let mut steps = conn.cmd(step).int();
     // Repeats until a request on the shared link was answered in the middle of a save.
-    wait_for("a request overlaps with a save", LIMIT, || {
+    wait_for("a request overlaps with a save", || {
         let (saves, mut overlaps) = (info(&mut conn, "rdb_saves"), false);
         saver.send("SAVE");
         while info(&mut conn, "rdb_saves") == saves {
@@ -57,7 +57,7 @@ fn each_member_saves_its_own_slots_which_an_import_restores() {
     drop(up);
     let up = Server::up(&directory.flags(&["--save", "1 1"]));
     let mut conn = up.conn();
-    wait_for("the cluster serves, empty", LIMIT, || conn.cmd("DBSIZE") == Value::Int(0));
+    wait_for("the cluster serves, empty", || conn.cmd("DBSIZE") == Value::Int(0));
     let file = |number| format!("{}/node-{number}/unloaded.snapshot", directory.path);
     let (cut, whole) = (format!("{}/cut", directory.path), std::fs::read(file(1)).unwrap());
     std::fs::write(&cut, &whole[..whole.len() - 1]).unwrap();
@@ -77,9 +77,7 @@ fn saving_can_be_turned_off_while_nodes_are_down() {
     let coordinator = Server::coordinator(&[&node], &["--backend-timeout-ms", "500"]);
     let mut conn = coordinator.conn();
     node.kill();
-    wait_for("the node is down", LIMIT, || {
-        conn.cmd("CONFIG GET maxmemory").field("nodes-down").is_some()
-    });
+    wait_for("the node is down", || conn.cmd("CONFIG GET maxmemory").field("nodes-down").is_some());
     assert!(conn.cmd("SAVE").text().starts_with("CLUSTERDOWN"));
     assert_eq!(conn.cmd("CONFIG SET save \"\""), ok());
     let shown: Vec<_> = conn.cmd("CONFIG GET save").items().iter().map(Value::text).collect();

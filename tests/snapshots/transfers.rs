@@ -66,7 +66,7 @@ pub fn audit(conn: &mut Conn) -> Result<Vec<[i64; 2]>, String> {
     let mut number = |line: String| {
         // Transactions in doubt lock their keys for a moment.
         let mut reply = Value::Int(0);
-        wait_for(&line, LIMIT, || {
+        wait_for(&line, || {
             reply = conn.cmd(&line);
             !matches!(reply, Value::Error(_))
         });
@@ -88,7 +88,7 @@ pub fn audit(conn: &mut Conn) -> Result<Vec<[i64; 2]>, String> {
 /// Waits until the clients have made some more transfers.
 pub fn await_progress(conn: &mut Conn) {
     let mut seen = std::collections::BTreeSet::new();
-    wait_for("transfers go on", LIMIT, || {
+    wait_for("transfers go on", || {
         if let reply @ Value::Bulk(_) = conn.cmd("GET done:1") {
             seen.insert(reply.text());
         }

@@ -134,7 +134,7 @@ impl Network {
             .unwrap();
         let network = Network { server, client };
         let own = std::fs::read_link("/proc/self/ns/net").unwrap();
-        wait_for("the client's network", Duration::from_secs(5), || {
+        wait_for("the client's network", || {
             std::fs::read_link(format!("/proc/{}/ns/net", network.client.id()))
                 .is_ok_and(|link| link != own)
         });

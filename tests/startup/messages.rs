@@ -36,7 +36,7 @@ fn a_server_goes_on_without_its_output() {
         command.stdin(Stdio::null()).stdout(closed_pipe());
         command.stderr(if is_stderr_closed { closed_pipe() } else { Stdio::null() });
         let mut server = command.spawn().unwrap();
-        wait_for("the server listens", Duration::from_secs(20), || {
+        wait_for("the server listens", || {
             assert!(server.try_wait().unwrap().is_none(), "{args:?} ended");
             std::os::unix::net::UnixStream::connect(&path).is_ok()
         });
@@ -144,7 +144,7 @@ fn sizes_are_read_as_they_are_printed() {
 fn odd_memory_limits_are_warned_of() {
     for (limit, words) in [("1", "an empty node takes"), ("900000gb", "more than the")] {
         let node = Server::node(&["--maxmemory", limit]);
-        wait_for("a warning", Duration::from_secs(5), || {
+        wait_for("a warning", || {
             let logged = node.stderr();
             logged.lines().any(|line| line.contains("WARN") && line.contains(words))
         });
@@ -170,7 +170,7 @@ fn a_large_default_beside_small_nodes_is_told() {
     let small = ["--maxmemory", "16mb"];
     let _small = Server::node(&[&member[..], &join, &small].concat());
     let large = Server::node(&[&member[..], &join].concat());
-    wait_for("a warning", Duration::from_secs(30), || {
+    wait_for("a warning", || {
         let logged = large.stderr();
         logged.lines().any(|line| {
             ["WARN", "no --maxmemory was given", "others 16mb at most", "of 16384 slots"]

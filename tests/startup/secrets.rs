@@ -4,7 +4,6 @@ use super::{assert_refused, refused};
 use crate::tools::run;
 use crate::util::{Server, larder, larder_of, ok, wait_for};
 use larder::membership::ClusterKey;
-use std::time::Duration;
 use tempfile::NamedTempFile;
 
 const HEAD: &str = "/key/swarm/psk/1.0.0/\n/base16/\n";
@@ -82,9 +81,7 @@ fn programs_that_keep_the_byte_order_mark_can_log_in() {
     assert_eq!(conn.args(&[b"AUTH", marked.as_bytes()]), ok());
     let other = Server::node(&["--requirepass", marked]);
     let coordinator = Server::coordinator(&[&node, &other], &["--node-password-file", &path]);
-    wait_for("both nodes are reached", Duration::from_secs(20), || {
-        coordinator.conn().cmd("FLUSHALL") == ok()
-    });
+    wait_for("both nodes are reached", || coordinator.conn().cmd("FLUSHALL") == ok());
     assert_eq!(conn.cmd("CONFIG SET requirepass new"), ok());
     assert!(conn.args(&[b"AUTH", marked.as_bytes()]).text().starts_with("WRONGPASS"));
 }

@@ -13,16 +13,16 @@ fn signals() {
         let mut idle = cluster.coordinator.conn();
         assert_eq!(idle.cmd("SET k v"), Value::Simple("OK".into()));
         cluster.coordinator.signal(signal);
-        assert_eq!(cluster.coordinator.wait_exit(LIMIT).code(), Some(0), "{signal}");
+        assert_eq!(cluster.coordinator.wait_exit().code(), Some(0), "{signal}");
         assert!(idle.closed());
         for node in &mut cluster.nodes {
             assert!(node.alive());
             node.signal(signal);
-            assert_eq!(node.wait_exit(LIMIT).code(), Some(0), "{signal}");
+            assert_eq!(node.wait_exit().code(), Some(0), "{signal}");
         }
         let mut up = Server::up(&[]);
         up.signal(signal);
-        assert_eq!(up.wait_exit(LIMIT).code(), Some(0), "{signal}");
+        assert_eq!(up.wait_exit().code(), Some(0), "{signal}");
     }
 }
 
@@ -33,15 +33,15 @@ fn an_interrupt_ends_a_stop_that_waits_for_a_client() {
     assert_eq!(conn.cmd("SETRANGE large 30000000 x"), Value::Int(30_000_001));
     conn.send("GET large");
     let is_executed = || server.conn().cmd("INFO commandstats").text().contains("cmdstat_get:");
-    wait_for("the reply is being sent", LIMIT, is_executed);
+    wait_for("the reply is being sent", is_executed);
     server.signal("TERM");
-    wait_for("it begins to stop", LIMIT, || server.stderr().contains("SIGTERM: stopping"));
+    wait_for("it begins to stop", || server.stderr().contains("SIGTERM: stopping"));
     // Signals right after the first one do not count.
-    wait_for("it ends", LIMIT, || {
+    wait_for("it ends", || {
         server.signal("INT");
         !server.alive()
     });
-    assert_eq!(server.wait_exit(LIMIT).code(), Some(1));
+    assert_eq!(server.wait_exit().code(), Some(1));
 }
 
 #[test]
@@ -60,13 +60,13 @@ fn shutdown_stops_its_own_role() {
     let mut conn = cluster.coordinator.conn();
     conn.send("SHUTDOWN");
     assert!(conn.closed(), "SHUTDOWN answers nothing when it works");
-    assert_eq!(cluster.coordinator.wait_exit(LIMIT).code(), Some(0));
+    assert_eq!(cluster.coordinator.wait_exit().code(), Some(0));
     for node in &mut cluster.nodes {
         assert!(node.alive(), "the nodes go on");
         let mut conn = node.conn();
         conn.send("SHUTDOWN NOSAVE");
         assert!(conn.closed());
-        assert_eq!(node.wait_exit(LIMIT).code(), Some(0));
+        assert_eq!(node.wait_exit().code(), Some(0));
     }
 }
 
@@ -83,7 +83,7 @@ fn shutdown_of_up() {
     assert!(!keys.is_empty());
     node.send("SHUTDOWN");
     assert!(node.closed());
-    wait_for("CLUSTERDOWN for the keys of the node that stopped", LIMIT, || {
+    wait_for("CLUSTERDOWN for the keys of the node that stopped", || {
         conn.cmd(&format!("GET {}", keys[0])).text().starts_with("CLUSTERDOWN")
     });
     assert!(std::net::TcpStream::connect(&up.nodes[1]).is_err(), "nobody listens there any more");
@@ -98,7 +98,7 @@ fn shutdown_of_up() {
     // The coordinator stops all servers of the process.
     conn.send("SHUTDOWN");
     assert!(conn.closed());
-    assert_eq!(up.wait_exit(LIMIT).code(), Some(0));
+    assert_eq!(up.wait_exit().code(), Some(0));
     assert!(std::net::TcpStream::connect(&up.nodes[0]).is_err());
 }
 
@@ -114,7 +114,7 @@ fn shutdown_of_a_node_of_up_moves_its_slots() {
     node.send("SHUTDOWN");
     assert!(node.closed());
     // Every key is available throughout.
-    wait_for("the slots of the node at others, and the node gone", LIMIT, || {
+    wait_for("the slots of the node at others, and the node gone", || {
         for number in 0..100 {
             assert_eq!(conn.cmd(&format!("GET key:{number}")).text(), "x");
         }
@@ -172,7 +172,7 @@ fn a_coordinator_under_load_loses_no_reply() {
     for _ in 0..3 {
         let mut cluster = Cluster::start(&[]);
         let mut conns = loaded(&cluster.coordinator.addr, 3000);
-        wait_for("the load's beginning", LIMIT, || {
+        wait_for("the load's beginning", || {
             cluster.nodes.iter().any(|node| node.conn().cmd("DBSIZE").int() > 0)
         });
         assert_eq!(cluster.coordinator.terminate().code(), Some(0));
@@ -202,7 +202,7 @@ fn a_batch_that_was_taken_is_answered_whole() {
         assert_eq!(conn.args(&[b"SET", b"big", &value]), Value::Simple("OK".into()));
         // This exceeds the buffers of the socket, and the client does not read yet.
         conn.send_raw(&request(&[b"GET", b"big"]).repeat(200));
-        wait_for("the batch is taken", LIMIT, || {
+        wait_for("the batch is taken", || {
             !server.conn().cmd("INFO stats").text().contains("keyspace_hits:0\r")
         });
         server.signal("TERM");
@@ -216,7 +216,7 @@ fn a_batch_that_was_taken_is_answered_whole() {
             (at, count) = (at + length, count + 1);
         }
         assert!(count >= 1, "{count} of 200");
-        assert_eq!(server.wait_exit(LIMIT).code(), Some(0));
+        assert_eq!(server.wait_exit().code(), Some(0));
     }
 }
 
@@ -237,7 +237,7 @@ fn a_monitor_does_not_hold_up_the_end() {
         }
         let began = Instant::now();
         server.signal("TERM");
-        assert_eq!(server.wait_exit(LIMIT).code(), Some(0));
+        assert_eq!(server.wait_exit().code(), Some(0));
         assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
         assert!(reader.closed());
         drop(lazy);

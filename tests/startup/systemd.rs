@@ -89,7 +89,7 @@ fn a_member_starts_before_the_others_and_stays_removed_after_a_loss() {
     authority.server.kill();
     node.server.signal("TERM");
     assert!(node.until("STATUS=handing").contains("EXTEND_TIMEOUT_USEC="));
-    assert_eq!(node.server.wait_exit(AGREE).code(), Some(3), "{}", node.server.stderr());
+    assert_eq!(node.server.wait_exit().code(), Some(3), "{}", node.server.stderr());
     for unit in [
         include_str!("../../deploy/larder.service"),
         include_str!("../../deploy/roles/larder-node.service"),
@@ -104,7 +104,7 @@ fn a_missing_socket_does_not_stop_the_server() {
     let mut command = larder(&["node", "127.0.0.1:0"]);
     command.env("NOTIFY_SOCKET", directory.path().join("missing"));
     let mut server = Server::spawn_command(command);
-    crate::util::wait_for("a warning", AGREE, || server.stderr().contains("NOTIFY_SOCKET"));
+    crate::util::wait_for("a warning", || server.stderr().contains("NOTIFY_SOCKET"));
     assert_eq!(server.conn().cmd("SET key value"), ok());
     assert!(server.terminate().success());
 }

@@ -1,6 +1,6 @@
 //! Certificates and settings: good ones in all their forms, bad ones, and replacing them.
 
-use super::{CLIENT, LIMIT, Site, await_log, check_has};
+use super::{CLIENT, Site, await_log, check_has};
 use crate::util::{Server, free_port, ok, wait_for};
 
 /// Returns what OpenSSL prints about a handshake.
@@ -88,7 +88,7 @@ fn a_reload_takes_good_certificates_only() {
     assert!(shows("server"));
     assert_eq!(conn.cmd("CONFIG SET timeout 99"), ok());
     site.write("server.key", site.read("new.key"));
-    wait_for("the new certificate", LIMIT, || shows("new"));
+    wait_for("the new certificate", || shows("new"));
     await_log(&node, "expires within a week");
     assert_eq!(conn.cmd("PING").text(), "PONG");
 }

@@ -30,7 +30,7 @@ fn a_client_that_reads_late_and_sends_no_close_notify_gets_all_replies() {
     assert_eq!(conn.args(&[b"SET", b"k", &value]), ok());
     conn.send_raw(b"GET k\r\nGET k\r\n");
     conn.finish();
-    wait_for("the socket is full", LIMIT, || other.cmd("CLIENT LIST").text().contains("cmd=get"));
+    wait_for("the socket is full", || other.cmd("CLIENT LIST").text().contains("cmd=get"));
     let value = Value::Bulk(value);
     assert!(conn.read() == value && conn.read() == value);
     assert!(conn.closed());

@@ -1,6 +1,6 @@
 //! Connections between servers. These have no plain port, so whatever works is encrypted.
 
-use super::{CLIENT, LIMIT, Site, await_log, check_has, large};
+use super::{CLIENT, Site, await_log, check_has, large};
 use crate::tools::{interpreter, run};
 use crate::util::{Conn, Value, busy, free_addr, free_ports, ok, wait_for};
 use std::process::Command;
@@ -8,7 +8,7 @@ use std::process::Command;
 /// Repeats a request while the cluster refuses it.
 fn served(conn: &mut Conn, args: &[&[u8]]) -> Value {
     let mut reply = Value::Null;
-    wait_for("the request is served", LIMIT, || {
+    wait_for("the request is served", || {
         reply = conn.args(args);
         !matches!(reply, Value::Error(_))
     });

@@ -47,9 +47,7 @@ fn a_blocked_request_is_checked_before_it_is_served() {
         ] {
             let mut conn = user(server, "+@all ~*");
             conn.send(wait);
-            wait_for("it blocks", Duration::from_secs(20), || {
-                admin.cmd("CLIENT LIST").text().contains("flags=b")
-            });
+            wait_for("it blocks", || admin.cmd("CLIENT LIST").text().contains("flags=b"));
             set(server, "resetkeys ~other");
             admin.cmd(write);
             assert!(conn.read().text().starts_with("NOPERM"), "{wait}");

@@ -81,7 +81,7 @@ pub fn waiters(server: &Server, key: &str, count: usize) -> Vec<Conn> {
 #[track_caller]
 pub fn next_holder(conns: &mut Vec<Conn>) -> String {
     let mut found = None;
-    wait_for("a client gets the lease", LONG, || {
+    wait_for("a client gets the lease", || {
         let mut all = conns.iter_mut().enumerate();
         found = all.find_map(|(at, conn)| Some((at, conn.try_read(Duration::from_millis(1))?)));
         found.is_some()

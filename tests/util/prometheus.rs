@@ -31,7 +31,7 @@ impl Prometheus {
         command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
         command.arg(format!("--web.listen-address={addr}")).current_dir(folder.path());
         let prometheus = Prometheus { process: Server::program(command, &addr), _folder: folder };
-        wait_for("Prometheus is ready", LIMIT, || get(&addr, "/-/ready").status == 200);
+        wait_for("Prometheus is ready", || get(&addr, "/-/ready").status == 200);
         prometheus.wait_value("sum(up)", targets.len());
         prometheus
     }

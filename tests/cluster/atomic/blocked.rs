@@ -5,15 +5,13 @@ use crate::cluster::harness::Cluster;
 use crate::util::{Conn, Server, Value, wait_for};
 use std::time::Duration;
 
-const LONG: Duration = Duration::from_secs(30);
-
 /// Returns a new client that is blocked on a request, and its id.
 pub fn block(server: &Server, request: &str) -> (Conn, i64) {
     let (mut conn, mut other) = (server.conn(), server.conn());
     let id = conn.cmd("CLIENT ID").int();
     conn.send(request);
     let list = format!("CLIENT LIST ID {id}");
-    wait_for(request, LONG, || other.cmd(&list).text().contains("flags=b"));
+    wait_for(request, || other.cmd(&list).text().contains("flags=b"));
     (conn, id)
 }
 
@@ -29,7 +27,7 @@ pub fn flat(reply: &Value) -> String {
 
 fn wait_for_keys(node: &str, count: usize) {
     let (mut conn, line) = (Conn::tcp(node), format!("total_blocking_keys:{count}\r"));
-    wait_for(&line, LONG, || conn.cmd("INFO clients").text().contains(&line));
+    wait_for(&line, || conn.cmd("INFO clients").text().contains(&line));
 }
 
 #[test]
@@ -81,7 +79,7 @@ fn a_wait_that_ends_takes_no_element() {
         let (_blocked, id) = block(&up, &request);
         conn.send_raw(format!("CLIENT KILL ID {id}\r\n{write}\r\n").as_bytes());
         assert_eq!((conn.read().int(), conn.read().int()), (1, 3));
-        wait_for(&request, LONG, || flat(&conn.cmd(read)) == "x y z");
+        wait_for(&request, || flat(&conn.cmd(read)) == "x y z");
         conn.cmd(&format!("DEL {a}"));
     }
     let (mut blocked, _) = block(&up, &format!("BLPOP {a} 0"));
@@ -108,7 +106,7 @@ fn keys_may_be_on_several_nodes() {
 
     // A client of one node is always waiting, too.
     let (mut first, _) = block(&up, &format!("BLPOP {a} {b} 0"));
-    wait_for("the first client is served", LONG, || {
+    wait_for("the first client is served", || {
         let (_later, id) = block(&up, &format!("BLPOP {a} 0"));
         conn.cmd(&format!("RPUSH {a} v"));
         conn.cmd(&format!("CLIENT UNBLOCK {id}"));
@@ -151,7 +149,7 @@ fn a_locked_target_is_used_only_after_the_transaction() {
             for _ in 0..30 {
                 mover.send(&format!("BLMOVE {a} {b} LEFT LEFT 0"));
                 let is_blocked = || pusher.cmd("INFO clients").text().contains("blocked_clients:1");
-                wait_for("it is blocked", LONG, is_blocked);
+                wait_for("it is blocked", is_blocked);
                 pusher.cmd(&format!("RPUSH {a} v"));
                 assert_eq!(mover.read().text(), "v");
             }

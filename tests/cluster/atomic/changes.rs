@@ -44,7 +44,7 @@ fn start(coordinator: &Server) -> Vec<Client> {
 fn wait_for_commits(clients: &[Client]) {
     for Client { commits, .. } in clients {
         let before = commits.load(Relaxed);
-        wait_for("each client commits", AGREE, || commits.load(Relaxed) > before + 2);
+        wait_for("each client commits", || commits.load(Relaxed) > before + 2);
     }
 }
 
@@ -72,15 +72,11 @@ fn nodes_join_and_leave_and_a_coordinator_is_shut_down() {
     cluster.wait_settled(3);
     wait_for_commits(&clients);
     cluster.nodes[0].server.signal("TERM");
-    assert!(
-        cluster.nodes[0].server.wait_exit(AGREE).success(),
-        "{}",
-        cluster.nodes[0].server.stderr()
-    );
+    assert!(cluster.nodes[0].server.wait_exit().success(), "{}", cluster.nodes[0].server.stderr());
     wait_for_commits(&clients);
     cluster.coordinators[1].server.signal("TERM");
     assert!(
-        cluster.coordinators[1].server.wait_exit(AGREE).success(),
+        cluster.coordinators[1].server.wait_exit().success(),
         "{}",
         cluster.coordinators[1].server.stderr()
     );

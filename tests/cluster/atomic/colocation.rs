@@ -78,7 +78,7 @@ fn keys_move_when_up_restarts_with_other_flags() {
     ] {
         assert!(up.terminate().success());
         up = start(flags);
-        wait_for(rules, AGREE, || parameter(&up, "colocate") == rules);
+        wait_for(rules, || parameter(&up, "colocate") == rules);
         assert_eq!(["q:", "plain:"].map(|prefix| on_all(&up, "EXISTS", prefix)), [KEYS; 2]);
         assert_eq!(["q:", "plain:"].map(|prefix| holders(&up.nodes, prefix)), spread);
     }
@@ -180,7 +180,7 @@ fn watches_break_and_caches_are_invalidated_but_waits_go_on() {
             conn
         };
         let blocked: Vec<_> = (0..8).map(block).collect();
-        wait_for("all wait", AGREE, || {
+        wait_for("all wait", || {
             served(follower, &["INFO clients"]).text().contains("blocked_clients:8")
         });
         set_rules(authority, rules);
@@ -215,9 +215,7 @@ fn keys_that_do_not_fit_or_are_being_exported_stay() {
     }
     let mut export = cluster.conn();
     export.send("LARDER EXPORT");
-    wait_for("the export runs", AGREE, || {
-        conn.cmd("CLIENT LIST").text().contains("cmd=larder|export")
-    });
+    wait_for("the export runs", || conn.cmd("CLIENT LIST").text().contains("cmd=larder|export"));
     let reply = conn.cmd("CONFIG SET colocate q:1");
     assert!(is_error(&reply, "TRYAGAIN") && is_error(&reply, "an export"), "{reply:?}");
     export.abort();

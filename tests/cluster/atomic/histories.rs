@@ -37,7 +37,7 @@ fn atomicity_node_has_anomalies() {
     let kinds: [(&'static [Way], &str); 2] =
         [(&[Way::Plain, Way::Exec], "cycle"), (&[Way::WatchedTransfer, Way::Audit], "a total")];
     for (ways, expected) in kinds {
-        wait_for(expected, PROGRESS, || {
+        wait_for(expected, || {
             let load = Workload::start(vec![(doors.clone(), None); CLIENTS], ways, 1);
             load.advance(50);
             load.finish(doors.clone()).anomaly(&[]).is_some_and(|it| it.1.starts_with(expected))
@@ -67,7 +67,7 @@ fn while_slots_move_and_a_coordinator_crashes() {
         let mut leaver = cluster.nodes.remove(0).server;
         leaver.signal("TERM");
         crash(&mut cluster);
-        leaver.wait_exit(PROGRESS);
+        leaver.wait_exit();
         losses.read_log(&leaver.addr, &leaver.last_words());
     }
     let record = load.finish(doors[0].clone());
@@ -91,7 +91,7 @@ fn while_rules_come_and_go() {
     );
     let (authority, end) =
         (&cluster.coordinators[0].server, Instant::now() + Duration::from_secs(seconds));
-    wait_for("an automatic rule", PROGRESS, || !automatic(authority).is_empty());
+    wait_for("an automatic rule", || !automatic(authority).is_empty());
     let rules =
         ["", "tx:", "tx:list:", "tx:account: tx:purse:", "tx:list:1 tx:account:10 tx:purse:15"];
     for round in (1..).take_while(|&round| round <= 20 || Instant::now() < end) {

@@ -3,7 +3,6 @@
 use super::{Holder, exec, three_nodes};
 use crate::util::fills::{counter, fill, take, token};
 use crate::util::{Conn, Server, Value, ok, wait_for};
-use std::time::Duration;
 
 /// Returns a script that makes the node of a key draft the commands before it.
 fn reading(key: &str) -> String {
@@ -12,7 +11,7 @@ fn reading(key: &str) -> String {
 
 /// Executes commands, and then a script that meets the lock of another transaction on the last of `held`. So they are repeated.
 fn exec_twice(up: &Server, commands: &str, drafted: &str, held: [&str; 3]) -> Value {
-    let (limit, conn) = (Duration::from_secs(30), &mut up.conn());
+    let conn = &mut up.conn();
     let conflicts = |conn: &mut Conn| {
         conn.cmd("LARDER STATS transactions")
             .field("transactions")
@@ -26,7 +25,7 @@ fn exec_twice(up: &Server, commands: &str, drafted: &str, held: [&str; 3]) -> Va
     std::thread::scope(|scope| {
         let commands = format!("{commands};{};{}", reading(drafted), reading(held[2]));
         let executing = scope.spawn(move || exec(&mut up.conn(), &commands));
-        wait_for("the conflict", limit, || conflicts(conn) > before);
+        wait_for("the conflict", || conflicts(conn) > before);
         holder.end(up);
         executing.join().unwrap()
     })

@@ -4,7 +4,6 @@ use super::three_nodes;
 use super::undo::script;
 use crate::util::{Conn, Value, ok, wait_for};
 use std::thread::scope;
-use std::time::Duration;
 
 #[test]
 fn nothing_overtakes_a_script_that_is_undone() {
@@ -53,7 +52,7 @@ fn strict_keeps_the_order_across_nodes() {
         if signal.starts_with("PUBLISH") {
             listener.read();
         } else {
-            wait_for("the signal", Duration::from_secs(30), || {
+            wait_for("the signal", || {
                 (0..100).any(|_| other.cmd(&format!("GETDEL {far}")) != Value::Null)
             });
         }

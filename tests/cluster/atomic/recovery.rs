@@ -94,7 +94,7 @@ pub fn key_sets<const N: usize>(cluster: &Cluster) -> [Vec<String>; N] {
 pub fn check(cluster: &Cluster, keys: &[String], is_committed: bool) {
     let (mut conn, mut value) = (cluster.conn(), ok());
     for key in keys {
-        wait_for("the key is unlocked", AGREE, || {
+        wait_for("the key is unlocked", || {
             value = conn.cmd(&format!("GET {key}"));
             !matches!(value, Value::Error(_))
         });
@@ -221,7 +221,7 @@ fn a_transaction_that_waits_ends_with_the_lease_and_reads_nothing() {
     let push = waiter.links[0].try_read(AGREE).expect("the wait ends");
     assert_eq!(push.items(), [Value::Int(waiting as i64)]);
     cluster.authority().server.thaw();
-    wait_for("the node has a lease", AGREE, || {
+    wait_for("the node has a lease", || {
         reply = waiter.say(0, waiting, &probe);
         !is_error(&reply, "CLUSTERDOWN")
     });
@@ -305,7 +305,7 @@ fn a_party_that_dies_during_a_forced_stop_costs_the_others_no_key() {
     cluster.nodes[1].server.kill();
     warm::stop_fails(&cluster, &["--force"], &["has stopped, but", "are lost"]);
     for member in [&mut cluster.nodes[0], &mut cluster.coordinators[0]] {
-        assert!(member.server.wait_exit(AGREE).success(), "{}", member.server.stderr());
+        assert!(member.server.wait_exit().success(), "{}", member.server.stderr());
     }
     drop(coordinator);
     cluster.coordinators.iter_mut().chain(&mut cluster.nodes).for_each(Member::restart);
@@ -336,7 +336,7 @@ fn keys_stay_locked_until_an_authority_answers() {
 /// Waits until a node refuses locks, because a table takes its slots.
 fn wait_taken(coordinator: &mut Coordinator, node: usize, key: &str) {
     let (epoch, slot) = (coordinator.epoch.clone(), slot_of(key.as_bytes()).to_le_bytes());
-    wait_for("the slot is taken", AGREE, || {
+    wait_for("the slot is taken", || {
         let id = unique();
         let reply = coordinator.say(node, id, &[b"BEGIN", epoch.as_bytes(), &slot]);
         coordinator.say(node, id, &[b"END"]);
@@ -360,11 +360,7 @@ fn a_leaving_node_waits_for_the_outcome() {
     std::thread::sleep(Duration::from_secs(2));
     assert!(cluster.nodes[1].server.alive());
     drop(coordinator);
-    assert!(
-        cluster.nodes[1].server.wait_exit(AGREE).success(),
-        "{}",
-        cluster.nodes[1].server.stderr()
-    );
+    assert!(cluster.nodes[1].server.wait_exit().success(), "{}", cluster.nodes[1].server.stderr());
     check(&cluster, &[here, there].concat(), true);
     check(&cluster, &[aborted, open].concat(), false);
 }

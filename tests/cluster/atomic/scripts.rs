@@ -3,9 +3,6 @@
 use super::{exec, three_nodes};
 use crate::cluster::harness::Cluster;
 use crate::util::{Conn, Server, Value, ok, request, wait_for};
-use std::time::Duration;
-
-const LIMIT: Duration = Duration::from_secs(30);
 
 fn send(conn: &mut Conn, command: &str, script: &str, rest: &str) {
     let words = [command, script].into_iter().chain(rest.split(' '));
@@ -145,27 +142,27 @@ fn any_coordinator_loads_and_kills_them() {
     }
     assert_eq!(far.cmd("CONFIG SET busy-reply-threshold 100 script-memory-max 2mb"), ok());
     assert_eq!(far.cmd("CONFIG SET backend-timeout-ms 10000"), ok());
-    wait_for("the limit", LIMIT, || {
+    wait_for("the limit", || {
         is_error(&eval(&mut runner, "return #string.rep('x',3e6)", &rest), "ERR Error running")
     });
     assert_eq!(far.cmd(&load("redis.call('del',keys[1]) while true do end")).text(), "l");
     for is_near in [true, false] {
         runner.send(&format!("FCALL f {rest}"));
-        wait_for("a slow function", LIMIT, || {
+        wait_for("a slow function", || {
             matches!(near.cmd("FUNCTION STATS").items()[1], Value::Array(_))
         });
         assert_eq!(near.cmd(&format!("GET {}", keys[0][1])).text(), keys[0][1]);
         let killer = if is_near { &mut near } else { &mut far };
-        wait_for("a refusal", LIMIT, || is_error(&killer.cmd("SCRIPT KILL"), "BUSY"));
+        wait_for("a refusal", || is_error(&killer.cmd("SCRIPT KILL"), "BUSY"));
         assert_eq!(killer.cmd("FUNCTION KILL"), ok());
         assert!(is_error(&runner.read(), "ERR Script killed by user"));
-        wait_for("the key", LIMIT, || far.cmd(&format!("EXISTS {a}")) == Value::Int(1));
+        wait_for("the key", || far.cmd(&format!("EXISTS {a}")) == Value::Int(1));
         assert!(is_error(&far.cmd("FUNCTION KILL"), "NOTBUSY"));
     }
     runner.send(&format!("FCALL f {rest}"));
-    wait_for("a slow function", LIMIT, || is_error(&near.cmd("SCRIPT KILL"), "BUSY"));
+    wait_for("a slow function", || is_error(&near.cmd("SCRIPT KILL"), "BUSY"));
     assert!(cluster.coordinators[1].server.terminate().success());
-    wait_for("the key", LIMIT, || far.cmd(&format!("EXISTS {a}")) == Value::Int(1));
+    wait_for("the key", || far.cmd(&format!("EXISTS {a}")) == Value::Int(1));
 }
 
 #[test]
@@ -176,11 +173,11 @@ fn a_script_that_loses_a_node_leaves_no_write_and_no_lock() {
     assert_eq!(other.cmd("CONFIG SET busy-reply-threshold 100"), ok());
     let script = "while redis.pcall('get',KEYS[2]) do redis.call('set',KEYS[1],'changed') end";
     send(&mut runner, "EVAL", script, &format!("2 {a} {b}"));
-    wait_for("a slow script", LIMIT, || is_error(&other.cmd("FUNCTION STATS"), "BUSY"));
+    wait_for("a slow script", || is_error(&other.cmd("FUNCTION STATS"), "BUSY"));
     cluster.nodes[1].server.kill();
     // It fails, or runs again once the lost slots are empty.
     runner.read();
-    wait_for("the old value", LIMIT, || other.cmd(&format!("GET {a}")).text() == *a);
+    wait_for("the old value", || other.cmd(&format!("GET {a}")).text() == *a);
 }
 
 #[test]

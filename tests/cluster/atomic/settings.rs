@@ -1,7 +1,7 @@
 //! The level of `atomicity` in force, and the statistics of transactions.
 
 use super::exec;
-use crate::cluster::harness::{AGREE, Cluster, cluster_status};
+use crate::cluster::harness::{Cluster, cluster_status};
 use crate::cluster::metadata::{done, parameter, refused, served};
 use crate::util::{Server, larder, wait_for};
 use serde_json::{Value as Json, json};
@@ -13,7 +13,7 @@ fn the_file_of_any_coordinator_sets_the_level_of_all_members() {
     let file = cluster.home.path("larder.conf");
     std::fs::write(&file, "atomicity STRICT\r\ncolocate b:\r\ncolocate a:\r\n").unwrap();
     let mut other = cluster.home.coordinator(&[&cluster.authority().control], &["--config", &file]);
-    wait_for("the node has the rules", AGREE, || parameter(node, "colocate") == "a: b:");
+    wait_for("the node has the rules", || parameter(node, "colocate") == "a: b:");
     assert_eq!([authority, node].map(|one| parameter(one, "atomicity")), ["strict"; 2]);
     assert!(cluster_status(&authority.addr).1.contains("atomicity: strict"));
     refused(node, &["CONFIG SET atomicity node"], "at a coordinator");

@@ -118,8 +118,8 @@ fn only_writes_that_stand_break_a_watch() {
     assert_eq!(conn.cmd("CONFIG SET busy-reply-threshold 50"), ok());
     assert_eq!(watcher.cmd(&format!("WATCH {near}")), ok());
     conn.send_raw(&script(&format!("{text} while true do end"), near, &[&keys[1][0]]));
-    let (mut killer, limit) = (up.conn(), std::time::Duration::from_secs(30));
-    crate::util::wait_for("the kill", limit, || killer.cmd("SCRIPT KILL") == ok());
+    let mut killer = up.conn();
+    crate::util::wait_for("the kill", || killer.cmd("SCRIPT KILL") == ok());
     assert!(matches!(conn.read(), Value::Error(_)));
     assert_eq!(conn.cmd("CONFIG SET busy-reply-threshold 5000"), ok());
     assert_eq!(exec(&mut watcher, &format!("GET {near}")).items()[0].text(), "2");

@@ -180,7 +180,7 @@ impl Workload {
     /// Waits until every client has committed this many further transactions.
     pub fn advance(&self, count: usize) {
         let before = self.commits();
-        wait_for("every client commits", PROGRESS, || {
+        wait_for("every client commits", || {
             self.commits().iter().zip(&before).all(|(now, before)| now - before >= count)
         });
     }
@@ -188,7 +188,7 @@ impl Workload {
     /// Stops the clients, reads all their keys once more, and checks that no lock is left.
     pub fn finish(self, doors: List) -> Record {
         self.advance(5);
-        wait_for("every way commits", PROGRESS, || {
+        wait_for("every way commits", || {
             self.record.lock().unwrap().commits.len() == self.ways.len()
         });
         drop(self.stop);
@@ -198,13 +198,11 @@ impl Workload {
         let mut client = Client { doors, conn: None, random, record: self.record.clone() };
         for round in rounds {
             let reads = round.keys.map(|key| Op::Read(key, Vec::new()));
-            wait_for("the keys can be read", PROGRESS, || {
+            wait_for("the keys can be read", || {
                 client.on_lists(Way::Exec, reads.to_vec()).is_ok() && client.audit(round).is_ok()
             });
         }
-        wait_for("all slots can be locked", PROGRESS, || {
-            client.exec(vec!["FLUSHALL".into()]).is_ok()
-        });
+        wait_for("all slots can be locked", || client.exec(vec!["FLUSHALL".into()]).is_ok());
         std::mem::take(&mut *self.record.lock().unwrap())
     }
 }

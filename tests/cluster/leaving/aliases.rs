@@ -1,7 +1,7 @@
 //! Commands find a member by any name that leads to its address.
 
 use crate::cluster::group::wait_voters;
-use crate::cluster::harness::{AGREE, Cluster, cluster_command};
+use crate::cluster::harness::{Cluster, cluster_command};
 
 #[test]
 fn a_node_leaves_as_localhost() {
@@ -9,7 +9,7 @@ fn a_node_leaves_as_localhost() {
     let name = format!("localhost:{}", cluster.nodes[0].server.port);
     let said = cluster_command(&["leave", &name, &cluster.authority().server.addr]);
     assert!(said.contains("the node has left"), "{said}");
-    assert!(cluster.nodes[0].server.wait_exit(AGREE).success());
+    assert!(cluster.nodes[0].server.wait_exit().success());
 }
 
 #[test]

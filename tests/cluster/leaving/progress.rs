@@ -49,7 +49,7 @@ fn no_key_is_lost_while_other_nodes_come_and_go() {
     }
     println!("drained after {:?}", began.elapsed());
     for node in &mut leaving {
-        assert!(node.server.wait_exit(3 * AGREE).success(), "{}", node.server.stderr());
+        assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
     }
     cluster.wait_settled(1);
     cluster.assert_small_keys(keys);
@@ -66,7 +66,7 @@ fn large_slots_go_to_the_node_that_has_room() {
         let lists = lists.map(|(key, megabytes)| (format!("{{{key}}}:list"), megabytes));
         lists.iter().for_each(|(name, megabytes)| store_list(&cluster, name, *megabytes));
         cluster_command(&["leave", &cluster.nodes[0].id, &cluster.authority().server.addr]);
-        assert!(cluster.nodes[0].server.wait_exit(AGREE).success());
+        assert!(cluster.nodes[0].server.wait_exit().success());
         cluster.wait_settled(2);
         for (name, megabytes) in lists {
             assert_eq!(conn.cmd(&format!("LLEN {name}")), Value::Int(10 * megabytes), "{policy}");
@@ -83,7 +83,7 @@ fn a_small_node_that_joins_gets_other_slots_than_a_large_one() {
     let name = names.find(|name| larder::cluster::slot_of(name.as_bytes()) > 16_000).unwrap();
     store_list(&cluster, &name, 6);
     let small = cluster.home.node(&[&cluster.authority().control], &["--maxmemory", "4mb"]);
-    wait_for("the new node has its share", AGREE, || {
+    wait_for("the new node has its share", || {
         shares(&cluster.authority().overview()).contains(&(small.id.clone(), 4096))
     });
     assert_eq!(cluster.conn().cmd(&format!("LLEN {name}")), Value::Int(60));
@@ -95,7 +95,7 @@ fn slots_go_to_another_node_if_the_planned_one_cannot_be_reached() {
     let keys = cluster.owned_keys("key", 50).swap_remove(0);
     close(&cluster, 1);
     cluster.nodes[0].server.signal("TERM");
-    assert!(cluster.nodes[0].server.wait_exit(2 * AGREE).success());
+    assert!(cluster.nodes[0].server.wait_exit().success());
     let found = cluster.conn().cmd(&format!("EXISTS {}", keys.join(" ")));
     assert_eq!(found, Value::Int(50));
 }
@@ -115,7 +115,7 @@ fn a_loss_is_told_by_the_command_the_exit_code_the_log_and_the_metric() {
         let said = String::from_utf8_lossy(&left.stdout);
         assert!(said.contains(&format!("about {keys} keys are lost")), "{left:?}");
         assert!(left.status.code() == Some(1) && !said.contains("Done"), "{left:?}");
-        assert_eq!(cluster.nodes[0].server.wait_exit(AGREE).code(), Some(1));
+        assert_eq!(cluster.nodes[0].server.wait_exit().code(), Some(1));
         cluster.nodes[0].wait_logged(&["ERROR", "keys were lost", &format!("keys={keys}")]);
         let metrics = http::get(&addrs(&cluster.authority().server)[0], "/metrics");
         assert_eq!(metrics.sample("larder_lost_keys_total"), Some(keys as f64));
@@ -132,7 +132,7 @@ fn a_node_that_is_given_up_during_its_drain_reports_the_loss() {
     cluster.nodes[0].server.freeze();
     cluster.authority().wait_logged(&["a node is lost", &cluster.nodes[0].id]);
     cluster.nodes[0].server.thaw();
-    assert_eq!(cluster.nodes[0].server.wait_exit(AGREE).code(), Some(1));
+    assert_eq!(cluster.nodes[0].server.wait_exit().code(), Some(1));
     cluster.nodes[0].wait_logged(&["ERROR", "keys were lost"]);
 }
 
@@ -145,7 +145,7 @@ fn leave_says_why_copies_fail_while_it_waits() {
     let mut leave = larder(&["cluster", "leave", "--force", &cluster.nodes[0].id, addr]);
     let mut leave = leave.stdout(std::fs::File::create(&path).unwrap()).spawn().unwrap();
     let reason = format!("cannot copy keys to {}", cluster.nodes[1].server.addr);
-    wait_for(&reason, 2 * AGREE, || std::fs::read_to_string(&path).unwrap().contains(&reason));
+    wait_for(&reason, || std::fs::read_to_string(&path).unwrap().contains(&reason));
     leave.kill().unwrap();
     leave.wait().unwrap();
     assert!(cluster.nodes[0].server.conn().cmd("DBSIZE").int() > 0);

@@ -1,6 +1,6 @@
 //! Signals to a node that is already handing its keys over.
 
-use crate::cluster::harness::{AGREE, Cluster};
+use crate::cluster::harness::Cluster;
 use crate::util::{Value, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use std::time::Duration;
@@ -16,7 +16,7 @@ fn signals_in_quick_succession_lose_no_keys() {
         // Without a pause, the system would merge equal signals.
         std::thread::sleep(Duration::from_micros(200));
     }
-    assert!(node.wait_exit(AGREE).success(), "{}", node.stderr());
+    assert!(node.wait_exit().success(), "{}", node.stderr());
     cluster.wait_settled(1);
     assert_eq!(cluster.conn().cmd("DBSIZE"), Value::Int(2000));
 }
@@ -31,10 +31,10 @@ fn a_later_signal_ends_the_handover_as_a_failure() {
     busy.send(&format!("EVAL \"{script}\" 1 {}", keys[1][0]));
     cluster.nodes[1].wait_logged(&["spinning"]);
     let node = &mut cluster.nodes[0].server;
-    wait_for("the node ends", AGREE, || {
+    wait_for("the node ends", || {
         node.signal("TERM");
         !node.alive()
     });
-    assert_eq!(node.wait_exit(AGREE).code(), Some(1), "{}", node.stderr());
+    assert_eq!(node.wait_exit().code(), Some(1), "{}", node.stderr());
     assert!(node.last_words().contains("second signal"), "{}", node.stderr());
 }

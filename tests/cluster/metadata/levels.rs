@@ -2,7 +2,7 @@
 
 use super::{done, parameter, refused, served};
 use crate::cluster::group::wait_voters;
-use crate::cluster::harness::{AGREE, Cluster, Home, cluster_command, cluster_status};
+use crate::cluster::harness::{Cluster, Home, cluster_command, cluster_status};
 use crate::util::wait_for;
 
 fn is_advised(cluster: &Cluster) -> bool {
@@ -12,10 +12,10 @@ fn is_advised(cluster: &Cluster) -> bool {
 
 /// Raises the level of a cluster that is ready for it.
 fn upgrade(cluster: &Cluster) {
-    wait_for("the status says so", AGREE, || is_advised(cluster));
+    wait_for("the status says so", || is_advised(cluster));
     let said = cluster_command(&["upgrade", &cluster.authority().server.addr]);
     assert!(said.contains("feature level 3"), "{said}");
-    wait_for("the advice is gone", AGREE, || !is_advised(cluster));
+    wait_for("the advice is gone", || !is_advised(cluster));
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
     assert_eq!(parameter(&cluster.nodes[0].server, "slowlog-max-len"), "7");
     let join = [cluster.authority().control.as_str()];
     for old in [cluster.home.node(&join, &[]), cluster.home.coordinator(&join, &[])] {
-        wait_for("the status names it", AGREE, || {
+        wait_for("the status names it", || {
             cluster.authority().overview()["warnings"].to_string().contains(&old.server.addr)
         });
         old.wait_logged(&["no authority has been heard"]);

@@ -2,7 +2,7 @@
 
 use super::{done, parameter, refused, served};
 use crate::cluster::group::wait_voters;
-use crate::cluster::harness::{AGREE, Cluster};
+use crate::cluster::harness::Cluster;
 use crate::util::{Server, ok, wait_for};
 
 const POLICY: &str = "maxmemory-policy";
@@ -82,7 +82,7 @@ fn a_voter_that_was_away_gets_them_with_a_snapshot_of_the_log() {
     }
     cluster.coordinators[away].restart();
     let file = format!("{}/group/snapshot.json", cluster.coordinators[away].data);
-    wait_for("it has them", AGREE, || {
+    wait_for("it has them", || {
         std::fs::read_to_string(&file).is_ok_and(|text| text.contains("noeviction"))
     });
     // Without the copies of members, only the logs have them.

@@ -58,7 +58,7 @@ fn only_users_make_a_coordinator_need_the_authority() {
     let (authority, follower) = (&cluster.authority().server, &cluster.coordinators[1].server);
     let cut_off = || {
         authority.freeze();
-        wait_for("it has noticed", AGREE, || cluster_status(&follower.addr).0 == Some(3));
+        wait_for("it has noticed", || cluster_status(&follower.addr).0 == Some(3));
     };
     done(authority, &["CONFIG SET maxmemory-policy noeviction"]);
     cut_off();
@@ -67,7 +67,7 @@ fn only_users_make_a_coordinator_need_the_authority() {
 
     // So nothing would stop it from serving without the first user.
     follower.freeze();
-    wait_for("it is named", AGREE, || {
+    wait_for("it is named", || {
         let reply = authority.conn().cmd(DEFINE_APP);
         assert_ne!(reply, ok());
         is_error(&reply, &follower.addr)
@@ -77,12 +77,12 @@ fn only_users_make_a_coordinator_need_the_authority() {
 
     let mut conn = log_in(follower);
     cut_off();
-    wait_for("it refuses", AGREE, || is_error(&conn.cmd("ECHO served"), "CLUSTERDOWN"));
+    wait_for("it refuses", || is_error(&conn.cmd("ECHO served"), "CLUSTERDOWN"));
     assert_eq!(conn.cmd("MULTI").text(), "OK", "later commands must not run outside it");
     assert!(is_error(&conn.cmd("EXEC"), "EXECABORT"));
     assert_eq!(conn.cmd("PING").text(), "PONG");
     authority.thaw();
-    wait_for("the connection works again", AGREE, || conn.cmd("ECHO served").text() == "served");
+    wait_for("the connection works again", || conn.cmd("ECHO served").text() == "served");
 }
 
 #[test]
@@ -90,9 +90,7 @@ fn neither_a_new_member_nor_a_lost_directory_opens_default() {
     let mut cluster = Cluster::start(1);
     done(&cluster.authority().server, &["ACL SETUSER default resetpass >letmein"]);
     let copy = || std::fs::read_to_string(format!("{}/metadata.json", cluster.nodes[0].data));
-    wait_for("the node has a copy", AGREE, || {
-        copy().is_ok_and(|text| text.contains("user default"))
-    });
+    wait_for("the node has a copy", || copy().is_ok_and(|text| text.contains("user default")));
     assert!(!copy().unwrap().contains("letmein"));
     cluster.coordinators[0].server.kill();
     cluster.nodes[0].server.kill();
@@ -127,7 +125,7 @@ fn up_takes_its_first_users_from_a_file_and_keeps_changes_over_a_stop() {
     done(&up, &[DEFINE_APP, APP, "SET app:1 kept"]);
     assert_eq!(served(&up, &["ACL DELUSER second nobody"]).int(), 1);
     cluster_command(&["stop", &up.addr]);
-    assert!(up.wait_exit(AGREE).success());
+    assert!(up.wait_exit().success());
     let up = start();
     assert_eq!(served(&up, &[APP, "GET app:1"]).text(), "kept");
     refused(&up, &[APP, "EVAL \"return redis.call('get', '{app:1}x')\" 1 app:1"], "");

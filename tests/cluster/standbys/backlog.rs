@@ -3,7 +3,7 @@
 use super::counters::Counters;
 use super::switchover::patient;
 use super::{logs, pairs, standby_of};
-use crate::cluster::harness::{AGREE, Cluster};
+use crate::cluster::harness::Cluster;
 use crate::cluster::screens::count_logged;
 use crate::util::{Conn, Value, ok, wait_for};
 use std::time::Duration;
@@ -16,7 +16,7 @@ fn drop_standby(cluster: &Cluster, write: impl FnOnce(&mut Conn)) {
     let mut conn = cluster.conn();
     cluster.nodes[1].server.freeze();
     assert_eq!(conn.cmd("SET k new"), ok());
-    wait_for("it is dropped", AGREE, || pairs(cluster).is_empty());
+    wait_for("it is dropped", || pairs(cluster).is_empty());
     write(&mut conn);
 }
 
@@ -25,7 +25,7 @@ fn take_over(cluster: &mut Cluster) {
     cluster.nodes[1].server.thaw();
     assert_eq!(standby_of(cluster, 0), 1);
     cluster.nodes[0].server.kill();
-    wait_for("it serves", AGREE, || cluster.conn().cmd("GET k").text() == "new");
+    wait_for("it serves", || cluster.conn().cmd("GET k").text() == "new");
     cluster.assert_small_keys(KEYS);
 }
 

@@ -4,7 +4,6 @@
 
 use super::histories::check;
 use super::machines::Machines;
-use crate::cluster::atomic::workload::PROGRESS;
 use crate::cluster::history::now;
 use crate::cluster::load::seed_and_seconds;
 use crate::cluster::partition::HOSTS;
@@ -49,7 +48,7 @@ fn inflict(machines: &mut Machines, blip: Blip, spared: usize, random: &mut fast
         Blip::Cut => machines.heal(),
         Blip::Stop => {
             for &at in &victims {
-                assert!(machines.all[at].server.wait_exit(PROGRESS).success(), "member {at}");
+                assert!(machines.all[at].server.wait_exit().success(), "member {at}");
             }
             victims.into_iter().for_each(|at| machines.restart(at, true));
         }
@@ -76,7 +75,7 @@ fn run(standbys: usize) {
             }
             inflict(machines, blip, usize::from(leaves), &mut random);
             if leaves {
-                assert!(machines.all[members].server.wait_exit(PROGRESS).success());
+                assert!(machines.all[members].server.wait_exit().success());
                 machines.remove(members);
             }
             machines.wait_settled(machines.all.len() - HOSTS.len() - standbys);
@@ -91,8 +90,8 @@ fn begin_to_leave(machines: &Machines) -> bool {
     let is_owner = Conn::tcp(address).cmd("ROLE").items()[0].text() == "master";
     if is_owner {
         let (mut conn, request) = (machines.conn(0), format!("LARDER LEAVE {address}"));
-        wait_for("it is asked to leave", PROGRESS, || conn.cmd(&request) == ok());
-        wait_for("it knows", PROGRESS, || {
+        wait_for("it is asked to leave", || conn.cmd(&request) == ok());
+        wait_for("it knows", || {
             machines.all.last().unwrap().server.stderr().contains("leaving the cluster")
         });
     }

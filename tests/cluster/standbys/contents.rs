@@ -1,7 +1,7 @@
 //! A standby has exactly what its owner has.
 
 use super::{add_standby, pairs, standby_of};
-use crate::cluster::harness::{AGREE, Cluster, Home};
+use crate::cluster::harness::{Cluster, Home};
 use crate::util::{Conn, Value, noise, ok, wait_for};
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ fn take_over(cluster: &mut Cluster) -> Conn {
     standby_of(cluster, 0);
     cluster.nodes[0].server.kill();
     let mut conn = cluster.conn();
-    wait_for("the takeover", AGREE, || conn.cmd("GET none") == Value::Null);
+    wait_for("the takeover", || conn.cmd("GET none") == Value::Null);
     conn
 }
 
@@ -72,7 +72,7 @@ fn all_types_and_huge_keys_are_copied_while_they_change() {
     };
     write(&mut conn);
     add_standby(&mut cluster, &[]);
-    wait_for("the standby is filled", AGREE, || {
+    wait_for("the standby is filled", || {
         write(&mut conn);
         !pairs(&cluster).is_empty()
     });

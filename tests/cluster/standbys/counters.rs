@@ -1,6 +1,5 @@
 //! A client that increments counters on all nodes, and so notices any write that is lost or repeated.
 
-use crate::cluster::harness::AGREE;
 use crate::cluster::load::Stop;
 use crate::util::{Conn, Value, wait_for};
 use std::sync::Arc;
@@ -54,7 +53,7 @@ impl Counters {
     #[track_caller]
     pub fn wait_served(&self) {
         let wanted = self.rounds.load(Relaxed) + 2;
-        wait_for("all counters to be served", AGREE, || {
+        wait_for("all counters to be served", || {
             assert!(!self.client.is_finished(), "the client has failed");
             self.rounds.load(Relaxed) >= wanted
         });

@@ -1,7 +1,6 @@
 //! Faults that must cost no write. Each begins when all standbys are in sync, and spares one process of every pair.
 
 use super::machines::Machines;
-use crate::cluster::atomic::workload::PROGRESS;
 use crate::cluster::harness::{overview, shares};
 use crate::cluster::history::{Time, now};
 use crate::cluster::losses::Losses;
@@ -102,7 +101,7 @@ pub fn inflict(
         }
         None => {
             let mut conn = machines.conn((machine + 1) % 3);
-            wait_for("the owner is replaced", PROGRESS, || {
+            wait_for("the owner is replaced", || {
                 !overview(&mut conn)["nodes"].to_string().contains(&addresses[owner])
             });
             // Clients overwrite what the former owner still has.
@@ -163,7 +162,7 @@ fn begin_move(machines: &mut Machines, pairs: &[(usize, usize)]) -> Vec<usize> {
         machines.add(&[]);
         Vec::new()
     };
-    wait_for("slots move", PROGRESS, || owned().any(|share| !before.contains(&share)));
+    wait_for("slots move", || owned().any(|share| !before.contains(&share)));
     leavers
 }
 

@@ -5,7 +5,7 @@
 
 use super::faults::{self, Fault, Harm, Victim};
 use super::machines::Machines;
-use crate::cluster::atomic::workload::{ALL, PROGRESS, Workload};
+use crate::cluster::atomic::workload::{ALL, Workload};
 use crate::cluster::harness::Cluster;
 use crate::cluster::history::{self, Loss, Time, now};
 use crate::cluster::load::{KEYS, List, Load, Target, seed_and_seconds};
@@ -33,7 +33,7 @@ fn list(server: &Server) -> List {
 fn advance(strings: &Load, transactions: &Workload) {
     let before = strings.replies(&[0]);
     transactions.advance(5);
-    wait_for("strings are served", PROGRESS, || strings.replies(&[0]) > before + KEYS);
+    wait_for("strings are served", || strings.replies(&[0]) > before + KEYS);
 }
 
 /// Calls a function with each fault of a run, and its length.
@@ -155,7 +155,7 @@ fn no_read_is_taken_back() {
     cluster.nodes[0].server.kill();
     cluster.nodes[1].server.thaw();
     let mut kept = None;
-    wait_for("the takeover", PROGRESS, || {
+    wait_for("the takeover", || {
         kept = cluster.conn().cmd("GET count").text().parse().ok();
         kept.is_some()
     });

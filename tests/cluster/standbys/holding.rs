@@ -3,7 +3,7 @@
 use super::contents::owner_with;
 use super::{add_standby, standby_of, start};
 use crate::cluster::atomic::exec;
-use crate::cluster::harness::{AGREE, Cluster};
+use crate::cluster::harness::Cluster;
 use crate::util::{Conn, Server, Value, ok, wait_for};
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const NO_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
 /// Returns all that arrives until the connection is closed.
 fn last_words(conn: &mut Conn) -> String {
     let mut all = Vec::new();
-    wait_for("the connection is closed", AGREE, || {
+    wait_for("the connection is closed", || {
         let (bytes, is_closed) = conn.drain_raw(Duration::from_millis(20));
         all.extend(bytes);
         is_closed
@@ -32,13 +32,13 @@ fn nobody_sees_a_write_that_the_standby_lacks() {
     subscriber.read();
     blocked.send("BLPOP {secret}:jobs 0");
     let mut shows = |text: &str| operator.cmd("INFO").text().contains(text);
-    wait_for("it is blocked", AGREE, || shows("blocked_clients:1"));
+    wait_for("it is blocked", || shows("blocked_clients:1"));
     standby_of(&cluster, 0);
     // Without the authority, nobody revokes the stream.
     cluster.authority().server.freeze();
     cluster.nodes[1].server.freeze();
     writer.send_raw(b"RPUSH {secret}:jobs secret\r\nSET secret secret\r\nPUBLISH news secret\r\n");
-    wait_for("they are executed", AGREE, || shows("db0:keys=1"));
+    wait_for("they are executed", || shows("db0:keys=1"));
     let readers = ["GET secret", "KEYS *", "RANDOMKEY", "SCAN 0", "LARDER EXPORT"].map(|request| {
         let mut conn = owner.conn();
         conn.send(request);
@@ -116,7 +116,7 @@ fn a_revocation_acknowledges_no_write_that_needs_the_standby() {
     let cluster = start(1);
     let (owner, standby) = (&cluster.nodes[0].server, &cluster.nodes[1].server);
     assert_eq!(cluster.conn().cmd("CONFIG SET min-replicas-to-write 1"), ok());
-    let write = || wait_for("a write", AGREE, || cluster.conn().cmd("SET k 1") == ok());
+    let write = || wait_for("a write", || cluster.conn().cmd("SET k 1") == ok());
     write();
     standby.freeze();
     let mut writer = owner.conn();
@@ -137,10 +137,10 @@ fn a_long_script_can_be_killed_while_replies_are_held() {
     cluster.nodes[1].server.freeze();
     let mut writer = cluster.conn();
     writer.send("SET k 1");
-    wait_for("it is executed", AGREE, || runs.cmd("INFO keyspace").text().contains("db0"));
+    wait_for("it is executed", || runs.cmd("INFO keyspace").text().contains("db0"));
     runs.send_raw(b"EVAL \"while true do end\" 0\r\n");
     cluster.nodes[1].server.thaw();
-    wait_for("the script is killed", AGREE, || operator.cmd("SCRIPT KILL") == ok());
+    wait_for("the script is killed", || operator.cmd("SCRIPT KILL") == ok());
     assert!(runs.read().text().contains("killed"));
-    wait_for("a read", AGREE, || operator.cmd("GET k").text() == "1");
+    wait_for("a read", || operator.cmd("GET k").text() == "1");
 }

@@ -91,7 +91,7 @@ impl Machines {
 
     fn reap(&mut self, at: usize) {
         let server = &mut self.all[at].server;
-        server.wait_exit(PROGRESS);
+        server.wait_exit();
         self.ended.push((server.addr.clone(), server.last_words()));
     }
 
@@ -165,7 +165,7 @@ impl Machines {
     pub fn wait_settled(&self, owners: usize) {
         for machine in 0..3 {
             let mut conn = self.conn(machine);
-            wait_for("the cluster has settled", PROGRESS, || {
+            wait_for("the cluster has settled", || {
                 let state = overview(&mut conn);
                 voters_in(&state).len() == 3 && is_settled(&state, owners)
             });

@@ -1,7 +1,7 @@
 //! What operators see of standbys.
 
 use super::{add_standby, wait_in_sync};
-use crate::cluster::harness::{AGREE, Cluster, cluster_status, wait_settled};
+use crate::cluster::harness::{Cluster, cluster_status, wait_settled};
 use crate::metrics::{ON, addrs};
 use crate::util::http::get;
 use crate::util::{larder, wait_for};
@@ -12,7 +12,7 @@ fn slots_without_a_standby_are_shown() {
     let coordinator = cluster.home.coordinator(&[&cluster.authority().control], &ON);
     let (addr, metrics) = (&coordinator.server.addr, &addrs(&coordinator.server)[0]);
     let expect = |slots: Option<f64>, text: &str| {
-        wait_for(text, AGREE, || {
+        wait_for(text, || {
             let page = get(metrics, "/metrics");
             let warns = f64::from(u8::from(slots > Some(0.0)));
             let stats = larder(&["stats", addr]).output().unwrap().stdout;
@@ -32,7 +32,7 @@ fn slots_without_a_standby_are_shown() {
     let standby = add_standby(&mut cluster, &ON);
     expect(Some(0.0), "Standbys: 1/1 in sync");
     for metrics in [metrics, &addrs(&cluster.nodes[standby].server)[0]] {
-        wait_for("it is healthy", AGREE, || get(metrics, "/healthz").body == "ok\n");
+        wait_for("it is healthy", || get(metrics, "/healthz").body == "ok\n");
     }
 
     cluster.nodes[standby].server.kill();
@@ -50,7 +50,7 @@ fn a_pair_in_one_of_several_zones_gets_a_warning() {
         add_standby(&mut cluster, &["--zone", "b"]);
     }
     wait_in_sync(&cluster, 2);
-    wait_for("the status warns", AGREE, || {
+    wait_for("the status warns", || {
         cluster_status(&cluster.authority().server.addr).1.contains("share a host or zone")
     });
 }

@@ -24,7 +24,7 @@ fn a_standby_has_the_keys_that_came_and_not_those_that_went() {
     for node in [2, spare] {
         let output = cluster_command(&["leave", &cluster.nodes[node].server.addr, &coordinator]);
         assert_eq!(output.contains("owns no slots"), node == spare, "{output}");
-        assert!(cluster.nodes[node].server.wait_exit(AGREE).success(), "{}", logs(&cluster));
+        assert!(cluster.nodes[node].server.wait_exit().success(), "{}", logs(&cluster));
         cluster.wait_settled(1);
     }
     switch(&cluster, 0);
@@ -53,7 +53,7 @@ fn try_kill(victim: usize, at_handover: bool, delay: Duration) -> bool {
     cluster.nodes[victim].server.kill();
     let names: String = (0..KEYS).map(|n| format!(" small:{n}")).collect();
     let mut found = ok();
-    wait_for("all slots to be served", AGREE, || {
+    wait_for("all slots to be served", || {
         found = conn.cmd(&format!("EXISTS{names}"));
         matches!(found, Value::Int(_))
     });
@@ -62,7 +62,7 @@ fn try_kill(victim: usize, at_handover: bool, delay: Duration) -> bool {
     }
     assert_eq!(found.int(), KEYS as i64, "{}", logs(&cluster));
     if victim == 1 {
-        assert!(cluster.nodes[0].server.wait_exit(AGREE).success(), "{}", logs(&cluster));
+        assert!(cluster.nodes[0].server.wait_exit().success(), "{}", logs(&cluster));
     }
     counters.stop();
     cluster.assert_small_keys(KEYS);

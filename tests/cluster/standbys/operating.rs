@@ -2,7 +2,7 @@
 
 use super::switchover::{patient, switch};
 use super::{add_standby, standby_of, wait_in_sync};
-use crate::cluster::harness::{AGREE, Cluster, Home, cluster_command};
+use crate::cluster::harness::{Cluster, Home, cluster_command};
 use crate::util::{Server, Value, larder, ok};
 
 #[test]
@@ -49,7 +49,7 @@ fn a_stopped_cluster_returns_with_its_keys_and_roles() {
     wait_in_sync(&cluster, 1);
     cluster_command(&["stop", &cluster.authority().server.addr]);
     for member in cluster.nodes.iter_mut().chain(&mut cluster.coordinators) {
-        assert!(member.server.wait_exit(AGREE).success(), "{}", member.server.stderr());
+        assert!(member.server.wait_exit().success(), "{}", member.server.stderr());
         member.restart();
     }
     cluster.wait_settled(1);

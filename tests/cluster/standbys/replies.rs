@@ -1,7 +1,7 @@
 //! What clients are told about standbys.
 
 use super::{add_standby, start, wait_in_sync};
-use crate::cluster::harness::{AGREE, Cluster};
+use crate::cluster::harness::Cluster;
 use crate::tools::{cli, interpreter, run};
 use crate::util::{Conn, Value, ok, wait_for};
 use redis::Commands;
@@ -19,7 +19,7 @@ fn assert_has(conn: &mut Conn, request: &str, part: &str) {
 fn check_pair(cluster: &Cluster, owner: usize, standby: usize) -> Value {
     let [owner, standby] = [owner, standby].map(|node| &cluster.nodes[node].server);
     let [mut master, mut replica] = [owner.conn(), standby.conn()];
-    wait_for("both know their roles", AGREE, || {
+    wait_for("both know their roles", || {
         master
             .cmd("INFO replication")
             .text()
@@ -90,7 +90,7 @@ fn roles_and_clients_follow_a_takeover() {
     cluster.nodes[0].restart();
     assert_eq!(conn.cmd("WAIT 1 0").int(), 1, "a takeover loses nothing");
     // The blocking client of redis-rs asks for the slots again only after MOVED.
-    wait_for("redis-rs follows", AGREE, || client.set::<_, _, ()>("foo", "new").is_ok());
+    wait_for("redis-rs follows", || client.set::<_, _, ()>("foo", "new").is_ok());
     assert_eq!(client.get::<_, String>("foo").unwrap(), "new");
     assert_eq!(check_pair(&cluster, 1, 0), shard);
     let master = conn.cmd("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
@@ -107,7 +107,7 @@ fn wait_counts_no_standby_that_lacks_the_writes() {
     assert_eq!([conn.cmd(&set), conn.cmd("WAIT 1 50")], [ok(), Value::Int(0)]);
 
     cluster.nodes[1 - owner].server.kill();
-    wait_for("all slots have a standby", AGREE, || cluster.conn().cmd("WAIT 0 0").int() == 1);
+    wait_for("all slots have a standby", || cluster.conn().cmd("WAIT 0 0").int() == 1);
     for _ in 0..2 {
         assert_eq!(conn.cmd("WAIT 1 0").int(), 0, "the write is lost");
     }

@@ -3,7 +3,7 @@
 use super::counters::Counters;
 use super::{add_standby, pairs, standby_of, start};
 use crate::cluster::disks::slow_program;
-use crate::cluster::harness::{AGREE, Cluster, Home};
+use crate::cluster::harness::{Cluster, Home};
 use crate::util::{Value, ok, wait_for};
 use std::fs;
 
@@ -34,7 +34,7 @@ fn a_thawed_owner_gives_up_its_keys_and_clients() {
     assert_eq!(tracker.cmd("CLIENT TRACKING ON"), ok());
     assert_eq!(tracker.cmd("GET k").text(), "old");
     former.freeze();
-    wait_for("the takeover", AGREE, || pairs(&cluster).is_empty());
+    wait_for("the takeover", || pairs(&cluster).is_empty());
     cluster.wait_settled(1);
     assert_eq!(cluster.conn().cmd("GETDEL k").text(), "old");
     former.thaw();
@@ -42,7 +42,7 @@ fn a_thawed_owner_gives_up_its_keys_and_clients() {
     assert!(former.conn().cmd("GET k").text().ends_with(&cluster.nodes[1].server.addr));
     for (mut conn, word) in [(blocked, "-"), (subscriber, "sunsubscribe"), (tracker, "invalidate")]
     {
-        wait_for(word, AGREE, || {
+        wait_for(word, || {
             let (bytes, is_closed) = conn.drain_raw(std::time::Duration::from_millis(20));
             is_closed || String::from_utf8_lossy(&bytes).contains(word)
         });
@@ -65,7 +65,7 @@ fn a_thawed_standby_drops_its_keys_if_a_copy_has_served_in_its_place() {
         (cluster.home.path("slow"), format!("{}/table.new", cluster.authority().data));
     fs::write(&slow, "hang").unwrap();
     cluster.nodes[0].server.kill();
-    wait_for("the takeover is decided", AGREE, || {
+    wait_for("the takeover is decided", || {
         fs::read_to_string(&next_table).is_ok_and(|table| table.contains("is_planned"))
     });
     let standby = &cluster.nodes[1];
@@ -74,12 +74,12 @@ fn a_thawed_standby_drops_its_keys_if_a_copy_has_served_in_its_place() {
     cluster.authority().wait_logged(&["a standby has taken over"]);
 
     let copy = standby.start_copy(&cluster.home.path("copy"));
-    wait_for("the copy serves", AGREE, || copy.server.conn().cmd("SET k new") == ok());
+    wait_for("the copy serves", || copy.server.conn().cmd("SET k new") == ok());
     // The authority would forget the takeover if the copy were killed.
     copy.server.freeze();
     cluster.authority().wait_logged(&[&copy.server.addr, "which is silent"]);
     standby.server.thaw();
-    wait_for("the standby serves", AGREE, || standby.server.conn().cmd("SET other 1") == ok());
+    wait_for("the standby serves", || standby.server.conn().cmd("SET other 1") == ok());
     assert_eq!(standby.server.conn().cmd("EXISTS k"), Value::Int(0));
 }
 

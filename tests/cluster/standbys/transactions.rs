@@ -2,7 +2,7 @@
 
 use super::{add_standby, standby_of, wait_in_sync};
 use crate::cluster::atomic::recovery::{Coordinator, PATIENT_MS, check, key_sets};
-use crate::cluster::harness::{AGREE, Cluster};
+use crate::cluster::harness::Cluster;
 use crate::util::{Value, ok, wait_for};
 
 fn protect(cluster: &mut Cluster) {
@@ -68,7 +68,7 @@ fn a_part_keeps_the_values_that_it_has_read() {
     };
     assert!(persist(&evicted, 600_000));
     let (mut owner, mut count) = (cluster.nodes[0].server.conn(), 0);
-    wait_for("the key is evicted", AGREE, || {
+    wait_for("the key is evicted", || {
         count += 1;
         owner.cmd(&format!("SET {{{}}}{count} x EX 9000", other[0]));
         owner.cmd(&format!("SETRANGE {{{}}}{count} 500000 x", other[0]));
@@ -99,7 +99,7 @@ fn a_standby_knows_which_blocked_requests_were_served() {
     assert_eq!(cluster.conn().cmd("RPUSH q v").int(), 1);
     standby_of(&cluster, 0);
     cluster.nodes.remove(0).server.kill();
-    wait_for("the takeover", AGREE, || cluster.conn().cmd("LLEN q") == Value::Int(0));
+    wait_for("the takeover", || cluster.conn().cmd("LLEN q") == Value::Int(0));
     let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
     let outcomes = [1, 2].map(|id| coordinator.say(0, id, &[b"CANCEL"]).text());
     assert_eq!(outcomes, ["*2\r\n$1\r\nq\r\n$1\r\nv\r\n", ""]);

@@ -1,6 +1,6 @@
 //! Members get SIGTERM in any order, and start in any order.
 
-use super::{AGREE, Cluster, KEYS, Member, add_with, check, check_counter, count, file, set_all};
+use super::{Cluster, KEYS, Member, add_with, check, check_counter, count, file, set_all};
 use super::{start, write_on};
 use crate::cluster::group::wait_voters;
 use crate::cluster::harness::{Home, wait_settled};
@@ -25,7 +25,8 @@ fn reboot(cluster: &mut Cluster, groups: &[&[usize]], random: &mut fastrand::Rng
     for group in groups {
         let mut stopped = members(cluster, group);
         stopped.iter().for_each(|member| member.server.signal("TERM"));
-        let is_well = stopped.iter_mut().all(|member| member.server.wait_exit(PROMPT).success());
+        let is_well =
+            stopped.iter_mut().all(|member| member.server.wait_exit_within(PROMPT).success());
         assert!(is_well, "{}", logs(cluster));
     }
     let mut all = groups.concat();
@@ -93,7 +94,7 @@ fn a_standby_that_stops_keeps_its_copy_for_an_owner_that_has_just_failed() {
             assert!(cluster.coordinators[0].server.terminate().success());
             cluster.coordinators[0].restart();
         }
-        assert!(cluster.nodes[1].server.wait_exit(AGREE).success());
+        assert!(cluster.nodes[1].server.wait_exit().success());
         cluster.nodes[0].server.kill();
         cluster.nodes[1].restart();
         cluster.wait_settled(1);
@@ -111,7 +112,7 @@ fn a_node_without_a_directory_fails_if_the_others_save() {
     cluster.nodes.iter().for_each(|node| node.server.signal("TERM"));
     cluster.nodes[1].wait_logged(&["leaving the cluster"]);
     cluster.coordinators[0].server.thaw();
-    let codes = [0, 1].map(|node| cluster.nodes[node].server.wait_exit(AGREE).code());
+    let codes = [0, 1].map(|node| cluster.nodes[node].server.wait_exit().code());
     assert_eq!(codes, [Some(0), Some(1)], "{}", logs(&cluster));
 }
 
@@ -142,11 +143,11 @@ fn a_node_that_cannot_save_goes_on_and_then_says_what_is_lost() {
     cluster.wait_settled(1);
     check(&mut cluster.conn());
     let node = &mut cluster.nodes[0].server;
-    wait_for("it ends", AGREE, || {
+    wait_for("it ends", || {
         node.signal("TERM");
         !node.alive()
     });
-    assert_eq!(node.wait_exit(AGREE).code(), Some(1));
+    assert_eq!(node.wait_exit().code(), Some(1));
     assert!(node.last_words().contains("there is no final snapshot"), "{}", node.stderr());
 }
 
@@ -163,7 +164,7 @@ fn without_directories_a_stop_of_all_is_prompt_and_the_logs_tell_the_loss() {
         if order == "together" {
             cluster.coordinators[0].server.signal("TERM");
         }
-        cluster.nodes.iter_mut().for_each(|node| _ = node.server.wait_exit(PROMPT));
+        cluster.nodes.iter_mut().for_each(|node| _ = node.server.wait_exit_within(PROMPT));
         assert!(began.elapsed() < PROMPT, "{order}\n{}", logs(&cluster));
         let tells = |node: &&Member| {
             ["keys are gone", "keys were lost"]
@@ -193,7 +194,7 @@ fn up_that_others_have_joined_stops_like_any_member() {
         }
         assert!(up.terminate().success(), "{}", up.stderr());
         if is_together {
-            assert!(node.server.wait_exit(AGREE).success(), "{}", node.server.stderr());
+            assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
             node.restart();
         }
         assert!(node.server.alive() && up.last_words().contains("wait for its return"));

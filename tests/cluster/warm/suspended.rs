@@ -37,7 +37,7 @@ fn suspend_handover() -> (Cluster, Gate) {
     assert!(arrivals.recv_timeout(AGREE).is_ok(), "{}", logs(&cluster));
     cluster.nodes[GIVER].server.freeze();
     drop(closed);
-    wait_for("the giver is down", AGREE, || {
+    wait_for("the giver is down", || {
         cluster.authority().overview()["down"][0] == cluster.nodes[GIVER].id
     });
     let overview = cluster.authority().overview();
@@ -49,19 +49,17 @@ fn suspend_handover() -> (Cluster, Gate) {
 fn stop_receiver(cluster: &mut Cluster) {
     let node = &mut cluster.nodes[RECEIVER].server;
     node.signal("TERM");
-    assert!(node.wait_exit(AGREE).success(), "{}", logs(cluster));
+    assert!(node.wait_exit().success(), "{}", logs(cluster));
     let heir = cluster.nodes.last().unwrap();
     let shares = shares(&cluster.authority().overview());
     assert!(shares.contains(&(heir.id.clone(), 8192)), "{shares:?}\n{}", logs(cluster));
-    wait_for("it serves keys", AGREE, || {
-        matches!(heir.server.conn().cmd("DBSIZE"), Value::Int(1..))
-    });
+    wait_for("it serves keys", || matches!(heir.server.conn().cmd("DBSIZE"), Value::Int(1..)));
 }
 
 /// Lets the giver end, restarts it and the receiver, and checks all keys.
 fn resume(cluster: &mut Cluster, owners: usize) {
     cluster.nodes[GIVER].server.thaw();
-    assert!(cluster.nodes[GIVER].server.wait_exit(AGREE).success(), "{}", logs(cluster));
+    assert!(cluster.nodes[GIVER].server.wait_exit().success(), "{}", logs(cluster));
     cluster.nodes[GIVER].restart();
     cluster.nodes[RECEIVER].restart();
     cluster.wait_settled(owners);
@@ -72,7 +70,7 @@ fn resume(cluster: &mut Cluster, owners: usize) {
 fn another_node_hands_its_slots_over_and_stops() {
     let (mut cluster, _gate) = suspend_handover();
     add_with(&mut cluster, &[]);
-    wait_for("a third node joins", AGREE, || shares(&cluster.authority().overview()).len() == 3);
+    wait_for("a third node joins", || shares(&cluster.authority().overview()).len() == 3);
     stop_receiver(&mut cluster);
     resume(&mut cluster, 3);
 }
@@ -82,7 +80,7 @@ fn another_node_switches_over_and_stops() {
     let (mut cluster, _gate) = suspend_handover();
     add_with(&mut cluster, &["--standby"]);
     let mut conn = cluster.nodes[RECEIVER].server.conn();
-    wait_for("the receiver has a standby", AGREE, || in_sync(&mut conn).len() == 1);
+    wait_for("the receiver has a standby", || in_sync(&mut conn).len() == 1);
     stop_receiver(&mut cluster);
     resume(&mut cluster, 2);
 }

@@ -1,6 +1,6 @@
 //! Warm restarts of `larder up`.
 
-use super::{AGREE, KEYS, check, check_counter, cluster_command, count, fill, set_all, write_on};
+use super::{KEYS, check, check_counter, cluster_command, count, fill, set_all, write_on};
 use crate::util::{Server, larder, ok, wait_for};
 use std::fs;
 use tempfile::{TempDir, tempdir};
@@ -11,7 +11,7 @@ fn start(dir: &TempDir, nodes: &str) -> Server {
 
 #[track_caller]
 fn ended(mut up: Server) {
-    assert!(up.wait_exit(AGREE).success(), "{}", up.stderr());
+    assert!(up.wait_exit().success(), "{}", up.stderr());
 }
 
 #[track_caller]
@@ -25,8 +25,8 @@ fn shut_down(up: Server, request: &str) {
 fn refused(dir: &TempDir, nodes: &str, words: &str) {
     let mut command = larder(&["up", "--port", "0", "--nodes", nodes, "--snapshot-dir"]);
     let (mut up, _lines) = Server::launch(command.arg(dir.path()));
-    assert!(!up.wait_exit(AGREE).success());
-    wait_for(words, AGREE, || up.stderr().contains(words));
+    assert!(!up.wait_exit().success());
+    wait_for(words, || up.stderr().contains(words));
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_snapshot_loads_once_and_only_in_its_cluster() {
             fs::remove_file(dir.path().join("member/table.json")).unwrap();
         }
         up = start(&dir, "1");
-        wait_for("it says why", AGREE, || up.stderr().contains("Its file is not loaded"));
+        wait_for("it says why", || up.stderr().contains("Its file is not loaded"));
         assert_eq!(count(&mut up.conn(), "old"), 0, "{how}");
     }
 }
@@ -81,7 +81,7 @@ fn a_failed_save_or_load_can_be_repeated() {
     fill(&mut up.conn());
     fs::rename(&node, &away).unwrap();
     up.signal("TERM");
-    wait_for("it goes on", AGREE, || up.stderr().contains("this node goes on"));
+    wait_for("it goes on", || up.stderr().contains("this node goes on"));
     fs::rename(&away, &node).unwrap();
     shut_down(up, "SHUTDOWN");
     let file = node.join("final.snapshot");
@@ -96,5 +96,5 @@ fn a_failed_save_or_load_can_be_repeated() {
     fs::rename(&node, &away).unwrap();
     let mut conn = up.conn();
     conn.send("SHUTDOWN FORCE");
-    assert_eq!(up.wait_exit(AGREE).code(), Some(1));
+    assert_eq!(up.wait_exit().code(), Some(1));
 }

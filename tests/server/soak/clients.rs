@@ -340,7 +340,7 @@ impl Clients {
         sleep(Duration::from_secs(1));
         let before = Vec::from_iter(self.threads.iter().map(|it| it.1.load(SeqCst)));
         for ((thread, rounds), before) in self.threads.iter().zip(before) {
-            wait_for("each client is served", LIMIT, || {
+            wait_for("each client is served", || {
                 assert!(!thread.is_finished(), "a client has failed");
                 rounds.load(SeqCst) > before + 1
             });

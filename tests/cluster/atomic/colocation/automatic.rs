@@ -35,7 +35,7 @@ fn work_until(server: &Server, keys: &[&str], rules: &[&str]) {
     let mut conn = server.conn();
     let first = work(&mut conn, keys);
     let mut rounds = 0;
-    wait_for(&format!("the rules {rules:?}"), AGREE, || {
+    wait_for(&format!("the rules {rules:?}"), || {
         for _ in 0..10 {
             rounds += 1;
             assert_eq!(work(&mut conn, keys), first + rounds);
@@ -54,7 +54,7 @@ fn queues_get_their_own_rules_which_are_shown_and_kept() {
     work_until(&up, &[queues[0], queues[1], "tagged:{#}"], &rules);
     let text = String::from_utf8(larder(&["stats", &up.addr]).output().unwrap().stdout).unwrap();
     assert!(text.contains("colocate-auto keeps bull:a: on one node, as"), "{text}");
-    wait_for("the page has them", AGREE, || {
+    wait_for("the page has them", || {
         http::get(&metrics, "/page/live.json").body.contains("crossed_per_s")
     });
     assert_eq!([parameter(&up, "colocate"), parameter(&up, "colocate-auto")], ["", "yes"]);
@@ -96,7 +96,7 @@ fn a_large_prefix_is_not_gathered_and_one_that_grows_is_spread() {
     // Each node has 100 MB.
     grow("cache:", 6);
     work_until(authority, &["cache:#", "q:#"], &["q:"]);
-    wait_for("the authority gives up", AGREE, || {
+    wait_for("the authority gives up", || {
         (0..10).for_each(|_| _ = work(&mut cluster.conn(), &["cache:#"]));
         authority.stderr().contains("leaves a prefix alone")
     });

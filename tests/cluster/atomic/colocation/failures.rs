@@ -102,7 +102,7 @@ fn final_snapshots_have_the_copies() {
         let _operator = change_up_to(&cluster, step);
         cluster.authority().server.freeze();
         cluster.nodes.iter().for_each(|node| node.server.signal("TERM"));
-        cluster.nodes.iter_mut().for_each(|node| assert!(node.server.wait_exit(AGREE).success()));
+        cluster.nodes.iter_mut().for_each(|node| assert!(node.server.wait_exit().success()));
         cluster.authority().server.thaw();
         cluster.nodes.iter_mut().for_each(Member::restart);
         cluster.wait_settled(3);

@@ -30,7 +30,7 @@ impl Clients {
 
     fn advance(&self) {
         let before: Vec<_> = self.threads.iter().map(|(_, steps)| steps.load(Relaxed)).collect();
-        wait_for("all clients go on", AGREE, || {
+        wait_for("all clients go on", || {
             assert!(
                 !self.threads.iter().any(|(thread, _)| thread.is_finished()),
                 "a client has failed"
