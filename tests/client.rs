@@ -3,7 +3,7 @@
 mod stats;
 mod targets;
 
-use crate::util::{Server, Value, free_addr, larder, terminal};
+use crate::util::{EVENTUALLY, Server, Value, free_addr, larder, terminal};
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -295,7 +295,7 @@ fn subscriptions_are_ended() {
             let lines = b"unsubscribe\npunsubscribe a b\nsunsubscribe c\nmulti\nunsubscribe a b\ndiscard\nping\n";
             sender.send(client(&args, lines))
         });
-        let output = receiver.recv_timeout(std::time::Duration::from_secs(20));
+        let output = receiver.recv_timeout(EVENTUALLY);
         let output = text(&output.expect("it does not wait for more").stdout);
         let count = |what| output.matches(what).count();
         assert_eq!((count("unsubscribe\n"), count("QUEUED\n")), (4, 1), "{output}");

@@ -14,9 +14,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(60);
 const FILE: &str = "main.conf";
 /// The port of each `larder server`, on a host of its own.
 const PORT: u16 = 7379;

@@ -3,16 +3,14 @@
 pub mod contents;
 mod moving;
 
-use crate::util::{Conn, Server, Value, larder, ok, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, larder, ok, wait_for};
 use contents::{assert_same, fill, run_all};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Output};
-use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(60);
 const LIBRARY: &[u8] = b"#!lua name=lib\nredis.register_function('seven', function() return 7 end)";
 /// In the year 2100.
 const DEADLINE: i64 = 4_102_444_800_123;
@@ -72,7 +70,7 @@ impl Stalled {
     fn begin(server: &Server) -> Self {
         let mut stream = TcpStream::connect(&server.addr).unwrap();
         socket2::SockRef::from(&stream).set_recv_buffer_size(256 << 10).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
         stream.write_all(b"REPLCONF capa eof rdb-only 1\r\nSYNC\r\n").unwrap();
         let mut head = [0; 52];
         stream.read_exact(&mut head).unwrap();

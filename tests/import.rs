@@ -9,9 +9,6 @@ mod newer;
 mod servers;
 
 use crate::util::{Conn, Server, Value, larder};
-use std::time::Duration;
-
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// Starts a source that sends snapshots without delay.
 fn redis(args: &[&str]) -> Server {

@@ -4,7 +4,7 @@ mod page;
 
 use crate::tools::{redis_cli, run, run_within};
 use crate::util::http::{Page, exchange, get, get_with};
-use crate::util::{Server, Value, free_ports, larder, wait_for};
+use crate::util::{EVENTUALLY, Server, Value, free_ports, larder, wait_for};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -350,7 +350,7 @@ fn addresses_that_cannot_be_had() {
             [(taken.as_str(), 1, "in use"), ("9121", 2, "port"), ("127.0.0.1:x", 2, "port")];
         for (addr, code, why) in addresses {
             let args = [args, &["--metrics", addr]].concat();
-            let output = run_within(&mut larder(&args), b"", Duration::from_secs(10));
+            let output = run_within(&mut larder(&args), b"", EVENTUALLY);
             assert_eq!(output.code, Some(code), "{args:?}: {output:#?}");
             for word in ["--metrics", addr, why] {
                 assert!(output.err.contains(word), "{args:?}: no {word} in {output:#?}");

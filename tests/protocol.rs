@@ -8,7 +8,7 @@
 mod scripts;
 
 use crate::commands::Cluster;
-use crate::util::{Conn, Server, Value, request};
+use crate::util::{Conn, EVENTUALLY, Server, Value, request};
 use std::fmt::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -147,7 +147,7 @@ fn ask(cases: &[Case], open: &str, guarded: &str, bytewise: bool) -> Vec<(Vec<u8
         .iter_mut()
         .zip(cases)
         .map(|(conn, case)| {
-            let deadline = Instant::now() + Duration::from_secs(5);
+            let deadline = Instant::now() + EVENTUALLY;
             let (mut output, mut closed) = (Vec::new(), false);
             loop {
                 let (more, eof) = conn.drain_raw(Duration::from_millis(5));

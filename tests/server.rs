@@ -28,7 +28,7 @@ mod zones;
 use crate::cluster::disks::SLOW_DISK;
 use crate::cluster::partition::{Side, enter, ip, three_machines};
 use crate::tools::{Output, run_within};
-use crate::util::{Conn, Server, Value, free_port, larder_of, ok, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, free_port, larder_of, ok, wait_for};
 use serde_json::Value as Json;
 use std::fs;
 use std::path::PathBuf;
@@ -36,7 +36,6 @@ use std::process::Command;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(60);
 const PORT: u16 = 7379;
 const SENTINEL_PORT: u16 = 7479;
 
@@ -124,7 +123,7 @@ impl Site {
     }
 
     fn run(&self, line: &str) -> Output {
-        run_within(&mut self.command(line), b"", 2 * LIMIT)
+        run_within(&mut self.command(line), b"", 2 * EVENTUALLY)
     }
 
     fn launch(&self, line: &str, addr: String) -> Starting {
@@ -186,7 +185,7 @@ impl Site {
         while !serde_json::from_str(&self.run(&format!("{line} --json")).out)
             .is_ok_and(|it| holds(&it))
         {
-            assert!(began.elapsed() < LIMIT, "{}", self.run(&line).out);
+            assert!(began.elapsed() < EVENTUALLY, "{}", self.run(&line).out);
             std::thread::sleep(Duration::from_millis(100));
         }
     }

@@ -16,7 +16,6 @@ use crate::util::{Conn, Server, Value, free_addr, larder, ok, wait_for};
 use std::path::PathBuf;
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(60);
 const FINAL: &str = "final.snapshot";
 const LOG: &str = "append.log";
 const LATEST: &str = "latest.snapshot";

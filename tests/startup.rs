@@ -11,13 +11,13 @@ mod stopping;
 mod systemd;
 
 use crate::tools::{Output, cli, redis_cli, run, run_within};
-use crate::util::{Conn, Server, Value, free_addr, larder, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, free_addr, larder, wait_for};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 /// Runs a command line that must not start a server. Returns its output.
 fn refused(args: &[&str]) -> Output {
-    run_within(&mut larder(args), b"", Duration::from_secs(10))
+    run_within(&mut larder(args), b"", EVENTUALLY)
 }
 
 #[track_caller]

@@ -10,7 +10,7 @@ mod python;
 pub(crate) use python::interpreter;
 
 use crate::commands::Cluster;
-use crate::util::{Server, Value};
+use crate::util::{EVENTUALLY, Server, Value};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
@@ -100,7 +100,7 @@ fn first_lines(mut command: Command, count: usize) -> Vec<String> {
     let reader = std::thread::spawn(move || {
         pipe.lines().map_while(Result::ok).take(count).collect::<Vec<_>>()
     });
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + EVENTUALLY;
     while !reader.is_finished() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(5));
     }

@@ -31,8 +31,6 @@ use std::time::{Duration, Instant};
 
 /// The limit for all that must happen eventually. Only a failing test waits this long, so it allows for a busy machine.
 pub const EVENTUALLY: Duration = Duration::from_secs(60);
-/// Maximum time for a server to become ready.
-const START_LIMIT: Duration = Duration::from_secs(20);
 /// Long timeouts for nodes.
 const PATIENT: [(&str, &str); 2] =
     [("LARDER_BACKEND_TIMEOUT_MS", "8000"), ("LARDER_CONNECT_TIMEOUT_MS", "4000")];
@@ -249,7 +247,7 @@ impl Server {
         lines: &Receiver<String>,
         ready: impl Fn(&str) -> bool,
     ) -> Result<(), &'static str> {
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + EVENTUALLY;
         loop {
             match lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) => {

@@ -11,7 +11,7 @@
 
 use super::fixed_list::FixedList;
 use super::harness::Cluster;
-use crate::util::{Conn, Server, Value, ok};
+use crate::util::{Conn, EVENTUALLY, Server, Value, ok};
 use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -23,8 +23,6 @@ const OLD_MAX: Duration = Duration::from_millis(100);
 const NOTICE_MAX: Duration = Duration::from_millis(1500);
 /// The most that one round trip counts.
 const STEP_MAX: Duration = Duration::from_millis(5);
-/// Maximum time for a reply. Coordinators freeze for less.
-const REPLY: Duration = Duration::from_secs(10);
 const KEYS: usize = 40;
 /// The options of CLIENT TRACKING. Each has its own clients; those with `REDIRECT` speak RESP2.
 const OPTIONS: [&str; 5] = ["", "OPTIN", "OPTOUT NOLOOP", "BCAST PREFIX key:", "REDIRECT"];
@@ -111,7 +109,7 @@ impl<'a> Cache<'a> {
             return self.ask("ECHO tick").map(drop);
         };
         subscriber.send("PING");
-        while let [_, _, keys] = self.subscriber.as_mut()?.try_read(REPLY)?.items() {
+        while let [_, _, keys] = self.subscriber.as_mut()?.try_read(EVENTUALLY)?.items() {
             self.invalidate(keys);
         }
         Some(())
@@ -121,7 +119,7 @@ impl<'a> Cache<'a> {
     fn ask(&mut self, line: &str) -> Option<Value> {
         self.conn.send(line);
         loop {
-            match self.conn.try_read(REPLY)? {
+            match self.conn.try_read(EVENTUALLY)? {
                 Value::Push(message) => self.invalidate(&message[1]),
                 reply => return Some(reply),
             }

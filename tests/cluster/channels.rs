@@ -1,8 +1,8 @@
 //! Publish and subscribe through several coordinators, and at nodes of a cluster. Each subscriber gets every message
 //! once and in order, or its connection is closed.
 
-use super::harness::{AGREE, Cluster, is_settled};
-use crate::util::{Conn, Server, Value, keys, ok, wait_for};
+use super::harness::{Cluster, is_settled};
+use crate::util::{Conn, EVENTUALLY, Server, Value, keys, ok, wait_for};
 use std::time::{Duration, Instant};
 
 /// Messages that each publisher sends to each channel.
@@ -170,7 +170,7 @@ fn lose_a_message([one, other]: [&Server; 2], node: &Server) {
     assert_eq!(admin.cmd("SCRIPT KILL"), ok());
     for listener in &mut listeners {
         // On a slow machine, the message may have arrived after the script.
-        assert!(listener.try_read(AGREE).is_some() || listener.closed());
+        assert!(listener.try_read(EVENTUALLY).is_some() || listener.closed());
     }
 }
 
@@ -292,7 +292,7 @@ impl Listener {
         wait_for("it can subscribe", || {
             let Some(mut conn) = Conn::try_tcp(addr) else { return false };
             conn.send(&format!("{command} {channel}"));
-            match conn.try_read(AGREE) {
+            match conn.try_read(EVENTUALLY) {
                 Some(Value::Error(_)) => {}
                 Some(_) => found = Some(conn),
                 // The slot has just moved again.
@@ -305,7 +305,7 @@ impl Listener {
 
     /// Reads the message that was published last. Returns false if the connection was closed instead.
     fn hears(&mut self, message: &str) -> bool {
-        match self.conn.try_read(AGREE) {
+        match self.conn.try_read(EVENTUALLY) {
             Some(got) => {
                 assert_eq!(got.items().last().unwrap().text(), message, "{}", self.channel)
             }
@@ -327,7 +327,7 @@ fn publish_until_settled(
     nodes: usize,
 ) -> [usize; KINDS] {
     let (mut publisher, mut closed) = (cluster.conn(), [0; KINDS]);
-    let deadline = Instant::now() + AGREE;
+    let deadline = Instant::now() + EVENTUALLY;
     let mut is_last = false;
     for number in 0.. {
         let message = format!("{nodes}:{number}");

@@ -7,13 +7,13 @@
 //! `LARDER_HISTORY_SECONDS=600 LARDER_HISTORY_SEED=7 tests/run cluster::cuts`.
 
 use super::group::voters_in;
-use super::harness::{AGREE, Home, overview, wait_settled};
+use super::harness::{Home, overview, wait_settled};
 use super::history::{Loss, Time, now};
 use super::load::{KEYS, Load, Target, seed_and_seconds};
 use super::losses::{Losses, TIMEOUT_MS, unserved};
 use super::partition::{NOBODY, Side, enter, networks};
 use crate::tools::run as run_command;
-use crate::util::{Server, wait_for};
+use crate::util::{EVENTUALLY, Server, wait_for};
 use std::fs::File;
 use std::sync::{Arc, Mutex};
 use std::thread::{scope, sleep};
@@ -297,7 +297,7 @@ impl Cuts {
         }
         let healed = Instant::now();
         self.wait_settled();
-        println!("settled after {:?}, at most {AGREE:?}", healed.elapsed());
+        println!("settled after {:?}, at most {EVENTUALLY:?}", healed.elapsed());
     }
 
     /// Returns what the faults explain.

@@ -3,7 +3,7 @@
 use super::harness::Cluster;
 use super::load::Stop;
 use crate::tools::failed;
-use crate::util::{Conn, Value, request, wait_within};
+use crate::util::{Conn, EVENTUALLY, Value, request, wait_within};
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -109,7 +109,7 @@ fn ask_directly(addr: &str, keys: &[String], stop: &Stop) -> JoinHandle<Vec<Valu
             let Some(mut conn) = Conn::try_tcp(&addr) else { continue };
             for _ in 0..20 {
                 conn.send_raw(&batch);
-                let replies = keys.iter().map_while(|_| conn.try_read(FREEZE));
+                let replies = keys.iter().map_while(|_| conn.try_read(EVENTUALLY));
                 values.extend(replies.filter(|reply| !failed(reply)));
                 if stop.load(Ordering::Relaxed) {
                     break;

@@ -7,10 +7,11 @@
 //! faults. What the clients do between them depends on the machine, too.
 
 use super::group::{knows_voters, wait_voters};
-use super::harness::{AGREE, Cluster, Home, Member, wait_settled_for};
+use super::harness::{Cluster, Home, Member, wait_settled_for};
 use super::history::{Loss, now};
 use super::load::{KEYS, List, Load, Target, seed_and_seconds};
 use super::losses::{Losses, TIMEOUT_MS, unserved};
+use crate::util::EVENTUALLY;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -20,8 +21,6 @@ pub const VOTERS: usize = 3;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How long clients continue after all faults have been repaired.
 const AFTERWARDS: Duration = Duration::from_secs(3);
-/// Maximum time for a cluster to recover from many faults, on a busy machine.
-const SETTLE: Duration = AGREE.saturating_mul(3);
 /// Minimum and maximum number of nodes.
 const NODES: std::ops::RangeInclusive<usize> = 2..=5;
 /// Maximum number of coordinators, if they may join and leave.
@@ -332,9 +331,9 @@ impl Faults {
         let nodes = self.nodes.len();
         let settled = Instant::now();
         for coordinator in &self.coordinators {
-            wait_settled_for(&coordinator.member.server, nodes, SETTLE);
+            wait_settled_for(&coordinator.member.server, nodes, EVENTUALLY);
         }
-        println!("settled after {:?}, at most {SETTLE:?}", settled.elapsed());
+        println!("settled after {:?}, at most {EVENTUALLY:?}", settled.elapsed());
     }
 
     /// Returns what the faults explain.

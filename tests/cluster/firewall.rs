@@ -1,9 +1,9 @@
 //! A firewall drops the packets of one idle connection between a coordinator and a node, while heartbeats get through.
 //! The clients that depend on that connection must be told.
 
-use super::harness::{AGREE, Home, wait_settled};
+use super::harness::{Home, wait_settled};
 use super::partition::{NOBODY, Side, enter, networks};
-use crate::util::{Conn, Server, Value, ok};
+use crate::util::{Conn, EVENTUALLY, Server, Value, ok};
 use std::time::{Duration, Instant};
 
 /// Three times the promise for a cache, for a busy machine. Keep-alive probes alone would take 10 s.
@@ -89,7 +89,7 @@ fn a_cache_is_invalidated_if_its_link_was_opened_during_a_long_script() {
             script.send("EVAL \"while true do end\" 0");
             let began = Instant::now();
             while !is_busy(other.cmd("GET key")) {
-                assert!(began.elapsed() < AGREE, "the script does not run");
+                assert!(began.elapsed() < EVENTUALLY, "the script does not run");
             }
             assert_eq!(cache.cmd("CLIENT TRACKING ON"), ok());
             assert!(is_busy(cache.cmd("GET key")));
@@ -107,7 +107,7 @@ fn a_subscriber_is_closed_if_the_packets_of_its_link_are_dropped() {
         subscriber.cmd("SUBSCRIBE news");
         pair.drop_packets(" sub=1 ");
         let began = Instant::now();
-        assert!(subscriber.try_read(AGREE).is_none() && subscriber.closed());
+        assert!(subscriber.try_read(EVENTUALLY).is_none() && subscriber.closed());
         println!("closed after {:?}", began.elapsed());
     });
 }

@@ -1,6 +1,6 @@
 //! Starts members of a cluster, each a process with its own directory, and waits until they agree on a state.
 
-use crate::util::{Conn, Server, Value, free_addr, larder, larder_of, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, free_addr, larder, larder_of, wait_for};
 use serde_json::Value as Json;
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -9,8 +9,6 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// Maximum time for a cluster to agree on something, on a busy machine: 5 times the worst case.
-pub const AGREE: Duration = Duration::from_secs(20);
 /// Number of slots.
 const SLOTS: u64 = 16384;
 
@@ -244,7 +242,7 @@ impl Member {
     /// Waits until a line with all these words is logged.
     #[track_caller]
     pub fn wait_logged(&self, words: &[&str]) {
-        let deadline = Instant::now() + AGREE;
+        let deadline = Instant::now() + EVENTUALLY;
         loop {
             let logged = self.server.stderr();
             if logged.lines().any(|line| words.iter().all(|word| line.contains(word))) {
@@ -410,7 +408,7 @@ impl Member {
 /// Does the same for any server.
 #[track_caller]
 pub fn wait_settled(coordinator: &Server, nodes: usize) {
-    wait_settled_for(coordinator, nodes, AGREE);
+    wait_settled_for(coordinator, nodes, EVENTUALLY);
 }
 
 /// Does the same with another time limit.

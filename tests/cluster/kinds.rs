@@ -3,10 +3,10 @@
 //!
 //! `LARDER_HISTORY_SECONDS=600 tests/run cluster::kinds` has nodes join and leave for ten minutes.
 
-use super::harness::{AGREE, Cluster};
+use super::harness::Cluster;
 use super::load::from_environment;
 use super::standbys::{self, wait_in_sync};
-use crate::util::{Conn, Value, ok, wait_for};
+use crate::util::{Conn, EVENTUALLY, Value, ok, wait_for};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -158,7 +158,7 @@ fn subscribe(addr: &str, received: &AtomicUsize, stop: &AtomicBool) {
         let channels = (0..CHANNELS).map(|channel| format!("news:{channel}"));
         conn.send(&format!("SUBSCRIBE {}", channels.collect::<Vec<String>>().join(" ")));
         // Messages arrive all the time.
-        while let Some(message) = conn.try_read(AGREE) {
+        while let Some(message) = conn.try_read(EVENTUALLY) {
             let [kind, channel, content] = message.items() else { panic!("{message:?}") };
             if kind.text() == "message" {
                 let number: u64 = content.text().parse().unwrap();

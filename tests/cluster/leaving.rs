@@ -5,9 +5,9 @@ mod progress;
 mod signals;
 
 use super::group::wait_voters;
-use super::harness::{AGREE, Cluster, Home, cluster_command, cluster_status, is_settled, overview};
+use super::harness::{Cluster, Home, cluster_command, cluster_status, is_settled, overview};
 use crate::util::busy::spin;
-use crate::util::{Server, Value, larder, wait_for};
+use crate::util::{EVENTUALLY, Server, Value, larder, wait_for};
 use std::io::Read;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -40,7 +40,7 @@ fn a_node_that_leaves_while_it_gets_slots_loses_no_keys() {
     cluster.owned_keys("key", 20);
     cluster.add_node();
     let (table, deadline) =
-        (cluster.authority().data.clone() + "/table.json", Instant::now() + AGREE);
+        (cluster.authority().data.clone() + "/table.json", Instant::now() + EVENTUALLY);
     // The first node has just lost half of the slots, and the other one does not have them yet.
     while !std::fs::read_to_string(&table).unwrap().contains("\"next\"") {
         assert!(Instant::now() < deadline, "no slot moves");
@@ -227,7 +227,7 @@ fn slow_down(server: &Server, is_over: &AtomicBool) {
     let script = spin(50);
     let mut conn = server.conn();
     let began = Instant::now();
-    while !is_over.load(Relaxed) && began.elapsed() < AGREE {
+    while !is_over.load(Relaxed) && began.elapsed() < EVENTUALLY {
         conn.args(&[b"EVAL", script.as_bytes(), b"0"]);
     }
 }

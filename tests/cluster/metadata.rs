@@ -5,15 +5,14 @@ mod levels;
 mod settings;
 mod users;
 
-use super::harness::AGREE;
-use crate::util::{Server, Value, ok, wait_for};
+use crate::util::{EVENTUALLY, Server, Value, ok, wait_for};
 
 /// Sends requests on a new connection. Returns the first error or the last reply, or `None` if it is closed.
 pub(super) fn ask(server: &Server, requests: &[&str]) -> Option<Value> {
     let (mut conn, mut reply) = (server.conn(), None);
     for request in requests {
         conn.send(request);
-        reply = conn.try_read(AGREE);
+        reply = conn.try_read(EVENTUALLY);
         if matches!(reply, None | Some(Value::Error(_))) {
             break;
         }

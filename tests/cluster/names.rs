@@ -2,8 +2,8 @@
 //! DNS. Their resolver is `resolver.c`.
 
 use super::group::voters_in;
-use super::harness::{AGREE, Home, cluster_status, overview, wait_settled};
-use crate::util::{Server, Value, free_port, larder_of, ok, wait_for};
+use super::harness::{Home, cluster_status, overview, wait_settled};
+use crate::util::{EVENTUALLY, Server, Value, free_port, larder_of, ok, wait_for};
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
@@ -77,7 +77,7 @@ impl Site {
 fn wait_logged(server: &Server, text: &str, times: usize) {
     let began = Instant::now();
     wait_for(text, || {
-        assert!(began.elapsed() < AGREE, "not {times} times {text:?}:\n{}", server.stderr());
+        assert!(began.elapsed() < EVENTUALLY, "not {times} times {text:?}:\n{}", server.stderr());
         server.stderr().matches(text).count() >= times
     });
 }

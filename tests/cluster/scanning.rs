@@ -1,7 +1,7 @@
 //! Commands that list keys or elements while slots move.
 
-use super::harness::{AGREE, Cluster, is_settled, overview};
-use crate::util::{Conn, Value};
+use super::harness::{Cluster, is_settled, overview};
+use crate::util::{Conn, EVENTUALLY, Value};
 use std::collections::HashSet;
 use std::time::Instant;
 
@@ -101,7 +101,7 @@ fn all_keys_are_counted_while_slots_are_handed_over() {
     let mut conn = cluster.conn();
     let all = conn.cmd("DBSIZE");
     cluster.add_node();
-    let deadline = Instant::now() + AGREE;
+    let deadline = Instant::now() + EVENTUALLY;
     while !is_settled(&overview(&mut conn), 2) {
         assert!(Instant::now() < deadline, "slots do not move");
         let counts = [(); 20].map(|()| conn.cmd("DBSIZE"));

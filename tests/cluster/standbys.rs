@@ -18,8 +18,8 @@ mod switchover;
 mod transactions;
 mod waiting;
 
-use super::harness::{AGREE, Cluster, overview};
-use crate::util::Conn;
+use super::harness::{Cluster, overview};
+use crate::util::{Conn, EVENTUALLY};
 use std::time::{Duration, Instant};
 
 /// Starts nodes, then as many standbys, and waits until these are in sync.
@@ -85,7 +85,7 @@ fn is_known(cluster: &Cluster, (owner, standby): (usize, usize)) -> bool {
 
 #[track_caller]
 fn wait_pairs<T>(cluster: &Cluster, find: impl Fn(Vec<(usize, usize)>) -> Option<T>) -> T {
-    let deadline = Instant::now() + AGREE;
+    let deadline = Instant::now() + EVENTUALLY;
     loop {
         if let Some(found) = find(pairs(cluster)) {
             return found;

@@ -1,8 +1,8 @@
 //! Each row of a screen is consistent with what is known, and shows its age.
 
 use super::screens::{METRICS, Screens, state, stats, wait_code, wait_node_up, wait_up};
-use crate::cluster::harness::{AGREE, Cluster, Home, Member, cluster_status, overview, shares};
-use crate::util::wait_for;
+use crate::cluster::harness::{Cluster, Home, Member, cluster_status, overview, shares};
+use crate::util::{EVENTUALLY, wait_for};
 use serde_json::Value as Json;
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ fn a_node_restarted_as_another_one_is_one_row_with_its_own_figures() {
     let next = screens.home.node_at(&addr, &[&join], &METRICS);
     let held = |member: &Member| member.server.conn().cmd("DBSIZE").int() as u64;
     // Check from the moment at which the authority knows both nodes.
-    let deadline = Instant::now() + AGREE;
+    let deadline = Instant::now() + EVENTUALLY;
     let mut is_over = false;
     while !is_over {
         assert!(Instant::now() < deadline, "{}", cluster_status(&screens.authority.server.addr).1);

@@ -2,6 +2,7 @@
 //! reason.
 
 use super::harness::{Cluster, Home, cluster_status};
+use crate::util::EVENTUALLY;
 use hmac::{Hmac, KeyInit, Mac};
 use larder::membership::ClusterKey;
 use sha2::{Digest, Sha256};
@@ -9,8 +10,6 @@ use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-/// 3 times the maximum time until the reason is reported.
-const SAID: Duration = Duration::from_secs(3 * 3);
 /// Size of a hello message without its optional part.
 const HELLO_BYTES: usize = 64;
 
@@ -52,7 +51,7 @@ impl Stranger {
 
     /// Exchanges hello messages and proofs of the key.
     fn greet(&self, stream: &mut TcpStream, dials: bool) -> io::Result<()> {
-        stream.set_read_timeout(Some(SAID))?;
+        stream.set_read_timeout(Some(EVENTUALLY))?;
         let own = self.hello();
         stream.write_all(&own)?;
         let mut theirs = vec![0; HELLO_BYTES];
@@ -94,7 +93,7 @@ impl Stranger {
 /// Waits until `larder cluster status` contains this text.
 #[track_caller]
 fn wait_shown(addr: &str, words: &str) {
-    let deadline = Instant::now() + SAID;
+    let deadline = Instant::now() + EVENTUALLY;
     loop {
         let (_, page) = cluster_status(addr);
         if page.contains(words) {

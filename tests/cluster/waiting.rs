@@ -1,10 +1,8 @@
 //! Blocked clients of coordinators over a fixed list of nodes.
 
-use crate::util::{Conn, Server, Value, backend, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, backend, wait_for};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
-
-const LONG: Duration = Duration::from_secs(30);
 
 /// Returns how often a node has executed a command.
 fn calls(node: &Server, command: &str) -> usize {
@@ -49,7 +47,7 @@ fn a_frozen_coordinator_keeps_no_element_from_others() {
     let mut last = wait_at(&node, &other, 1);
     frozen.freeze();
     node.conn().cmd("RPUSH queue element");
-    let got = last[0].try_read(LONG);
+    let got = last[0].try_read(EVENTUALLY);
     frozen.thaw();
     let items = ["queue", "element"].map(|text| Value::Bulk(text.into()));
     assert_eq!(got, Some(Value::Array(items.into())));
@@ -83,7 +81,7 @@ fn clients_notice_that_a_silent_node_is_lost() {
     let coordinator = Server::coordinator(&[&node], &["--backend-timeout-ms", "2000"]);
     let mut conns = wait_at(&node, &coordinator, 1);
     node.freeze();
-    let got = conns[0].try_read(LONG);
+    let got = conns[0].try_read(EVENTUALLY);
     node.thaw();
     assert!(matches!(got, Some(Value::Error(_))), "{got:?}");
 }
@@ -104,7 +102,7 @@ fn readers_of_streams_notice_that_one_of_the_nodes_is_lost() {
     let coordinator = Server::coordinator(&nodes.each_ref(), &["--backend-timeout-ms", "2000"]);
     let mut conn = read_from_both(&coordinator);
     nodes[1].freeze();
-    let got = conn.try_read(LONG);
+    let got = conn.try_read(EVENTUALLY);
     nodes[1].thaw();
     assert!(matches!(got, Some(Value::Error(_))), "{got:?}");
 }
@@ -120,7 +118,7 @@ fn a_busy_node_does_not_hide_the_entries_of_another() {
     runs.send_raw(&crate::util::request(&[b"EVAL", b"while true do end", b"0"]));
     wait_for("it is busy", || nodes[0].conn().cmd("STRLEN x") != Value::Int(0));
     nodes[1].conn().cmd(&format!("XADD {} 7-1 f v", keys[1]));
-    let got = format!("{:?}", conn.try_read(LONG));
+    let got = format!("{:?}", conn.try_read(EVENTUALLY));
     nodes[0].conn().cmd("SCRIPT KILL");
     assert!(got.contains("7-1"), "{got}");
 }
@@ -183,7 +181,7 @@ fn consumers_may_wait_at_a_redis_server() {
         wait_for("the coordinator asks", || calls(&node, "xinfo|groups") >= asked + 3);
         assert_eq!(calls(&node, "xreadgroup"), tried + 1);
         producer.cmd(line);
-        let got = format!("{:?}", conn.try_read(LONG));
+        let got = format!("{:?}", conn.try_read(EVENTUALLY));
         assert!(got.contains(want), "{got}");
     }
 }

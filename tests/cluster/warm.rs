@@ -5,8 +5,8 @@ mod suspended;
 mod up;
 
 use super::group::wait_voters;
-use super::harness::{AGREE, Cluster, Home, Member, cluster_command, cluster_status};
-use crate::util::{Conn, Value, larder, ok, wait_for};
+use super::harness::{Cluster, Home, Member, cluster_command, cluster_status};
+use crate::util::{Conn, EVENTUALLY, Value, larder, ok, wait_for};
 use std::fs;
 use std::thread::JoinHandle;
 
@@ -88,7 +88,7 @@ fn write_on(mut conn: Conn) -> JoinHandle<i64> {
     std::thread::spawn(move || {
         loop {
             conn.send("INCR counter");
-            match conn.try_read(AGREE) {
+            match conn.try_read(EVENTUALLY) {
                 Some(Value::Int(value)) => last = value,
                 Some(Value::Error(error)) if error.starts_with("TRYAGAIN") => {}
                 _ => return last,

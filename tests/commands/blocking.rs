@@ -1,7 +1,7 @@
 //! Cases of blocking commands.
 
 use super::{Cx, Role, SYNTAX, Value, WRONG_TYPE, array, bulk, bulks, cases, oracle, simple};
-use crate::util::{Conn, wait_for};
+use crate::util::{Conn, EVENTUALLY, wait_for};
 use std::time::{Duration, Instant};
 
 cases!(run_shared: there_already, are_counted, many_keys, served_in_order, keep_their_turn, count_no_misses, served_apart, timeouts, moves, moves_in_order, first_of_several, several_nodes, nothing_is_lost, sorted_sets, unblocked, clients_that_leave,
@@ -121,7 +121,7 @@ fn keep_their_turn(cx: &mut Cx) {
         if steals(&a) && steals(&b) {
             pause();
             conn.cmd(&format!("RPUSH {b} 2"));
-            let got = waiting[0].try_read(Duration::from_secs(10));
+            let got = waiting[0].try_read(EVENTUALLY);
             cx.check(got == Some(bulks(&[&b, "2"])), "BLPOP", got);
         } else if cx.role != Role::Coordinator {
             // A node serves its blocked client before the next request.

@@ -1,7 +1,6 @@
 //! Single commands have the same replies as on a redis-server, which is queried for comparison.
 
-use crate::util::{Server, Value, request, wait_for};
-use std::time::Duration;
+use crate::util::{EVENTUALLY, Server, Value, request, wait_for};
 
 /// Sends the same requests to both servers, and compares the replies.
 fn compare(node: &Server, redis: &Server, lines: &[&str]) {
@@ -22,7 +21,7 @@ fn raw(server: &Server, bytes: &[u8]) -> Vec<u8> {
     conn.send_raw(bytes);
     // While replies are off, redis-server does not close the connection after QUIT.
     conn.send_raw(b"RESET\r\nQUIT\r\n");
-    let (replies, is_closed) = conn.drain_raw(Duration::from_secs(10));
+    let (replies, is_closed) = conn.drain_raw(EVENTUALLY);
     assert!(is_closed, "{}", replies.escape_ascii());
     replies
 }

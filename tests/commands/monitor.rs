@@ -1,7 +1,7 @@
 //! Cases of MONITOR, on servers of their own.
 
 use super::{Cx, Role, Value, bulk, cases};
-use crate::util::{Conn, request};
+use crate::util::{Conn, EVENTUALLY, request};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 cases!(run_private: lines, refusals, transactions, scripts, a_monitor_itself, reset, two_workers, errors);
@@ -206,7 +206,7 @@ fn a_monitor_itself(cx: &mut Cx) {
     cx.check(got == "\"CLIENT\" \"REPLY\" \"ON\"", "CLIENT REPLY", got);
     let got = monitor.cmd("QUIT");
     cx.check(got == Value::Simple("OK".to_owned()), "QUIT", got);
-    assert!(monitor.drain_raw(std::time::Duration::from_secs(5)).1, "QUIT closes the connection");
+    assert!(monitor.drain_raw(EVENTUALLY).1, "QUIT closes the connection");
     cx.ok("SET {t}a 1");
 }
 

@@ -1,7 +1,7 @@
 //! Cases of publish and subscribe.
 
 use super::{Cx, Role, SYNTAX, Value, array, bulk, cases, oracle, simple};
-use crate::util::{Conn, introduce, request, wait_for};
+use crate::util::{Conn, EVENTUALLY, introduce, request, wait_for};
 use std::time::{Duration, Instant};
 
 cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, patterns, shard_channels,
@@ -332,7 +332,7 @@ fn slow_subscribers(cx: &mut Cx) {
     let slow = subscribe(cx, "subscribe", &["news"]);
     let mut quick = subscribe(cx, "subscribe", &["news"]);
     let message = "x".repeat(100_000);
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + EVENTUALLY;
     while cx.get(&format!("PUBLISH news {message}")) != Value::Int(1) {
         told(cx, &mut quick, "message", &[bulk("news"), bulk(&message)]);
         assert!(Instant::now() < deadline, "a subscriber that does not read stays");

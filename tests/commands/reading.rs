@@ -2,7 +2,7 @@
 
 use super::blocking::{begin, disconnect};
 use super::{Cx, Role, SYNTAX, Value, WRONG_TYPE, array, bulk, bulks, cases, oracle, simple};
-use crate::util::{request, wait_for};
+use crate::util::{EVENTUALLY, request, wait_for};
 use std::iter::repeat_n;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -273,7 +273,6 @@ fn ends_of_waiting(cx: &mut Cx) {
 /// Consumers wait for several streams, which all get an entry at the same time. Each entry reaches one consumer.
 fn nothing_is_lost(cx: &mut Cx) {
     const ROUNDS: usize = 50;
-    const LIMIT: Duration = Duration::from_secs(60);
     create_groups(cx);
     let (received, began) = (Arc::new(AtomicUsize::new(0)), Instant::now());
     let consumers: Vec<_> = (0..4)
@@ -283,7 +282,7 @@ fn nothing_is_lost(cx: &mut Cx) {
             let line = cx.key(&format!("{group} {ALL} > > > > > >"));
             std::thread::spawn(move || {
                 let mut all = Vec::new();
-                while received.load(SeqCst) < ROUNDS * NAMES.len() && began.elapsed() < LIMIT {
+                while received.load(SeqCst) < ROUNDS * NAMES.len() && began.elapsed() < EVENTUALLY {
                     let new = entries(&conn.cmd(&line));
                     received.fetch_add(new.len(), SeqCst);
                     all.extend(new);
@@ -299,7 +298,7 @@ fn nothing_is_lost(cx: &mut Cx) {
         keys.iter().for_each(|_| drop(cx.conn.read()));
         want.extend(keys.map(|key| (key, format!("{round}-0"))));
         // The consumers wait again before the next round.
-        while received.load(SeqCst) < want.len() && began.elapsed() < LIMIT {
+        while received.load(SeqCst) < want.len() && began.elapsed() < EVENTUALLY {
             std::thread::sleep(Duration::from_millis(1));
         }
     }

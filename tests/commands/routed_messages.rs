@@ -2,7 +2,7 @@
 //! scripts. Clients that track keys.
 
 use crate::util::busy::{begin, check_killed};
-use crate::util::{Conn, Server, Value, keys, ok};
+use crate::util::{Conn, EVENTUALLY, Server, Value, keys, ok};
 use std::time::Duration;
 
 const NOT_YET: Duration = Duration::from_millis(60);
@@ -111,7 +111,7 @@ fn every_read_of_a_transaction_is_invalidated() {
         }
         assert!(matches!(conn.cmd("EXEC"), Value::Array(_)));
         assert_eq!(node.conn().cmd("SET key new"), ok());
-        let got = format!("{:?}", conn.try_read(Duration::from_secs(10)));
+        let got = format!("{:?}", conn.try_read(EVENTUALLY));
         assert!(got.contains("invalidate"), "{queue:?}: {got}");
     }
 }

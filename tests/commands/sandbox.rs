@@ -2,7 +2,7 @@
 
 use super::scripts::{eval, expect, raises};
 use super::{Cx, Value, array, bulk, bulks, cases, oracle};
-use std::time::Duration;
+use crate::util::EVENTUALLY;
 
 cases!(run_shared: nothing_stays, what_is_shared_cannot_be_changed, nothing_leads_out, deep_results);
 
@@ -89,7 +89,7 @@ fn deep_results(cx: &mut Cx) {
     let mut conn = cx.connect();
     conn.send_raw(b"*3\r\n$4\r\nEVAL\r\n$33\r\nlocal t={} t[1]=t return t       \r\n$1\r\n0\r\n");
     conn.finish();
-    let (reply, _) = conn.drain_raw(Duration::from_secs(10));
+    let (reply, _) = conn.drain_raw(EVENTUALLY);
     let end = b"-ERR reached lua stack limit\r\n";
     let depth = reply.len().saturating_sub(end.len()) / b"*1\r\n".len();
     cx.check(reply.ends_with(end) && (7_900..8_000).contains(&depth), "a table in itself", depth);

@@ -1,7 +1,7 @@
 //! Cases of client-side caching: clients are notified if a key changes that they have read.
 
 use super::{Cx, Role, SYNTAX, Value, array, bulk, bulks, cases, oracle, simple};
-use crate::util::{Conn, wait_for};
+use crate::util::{Conn, EVENTUALLY, wait_for};
 use std::time::Duration;
 
 cases!(run_private: changes, blocked_reads, no_changes, reads, several_nodes, own_changes, beginnings, another_protocol,
@@ -33,7 +33,7 @@ fn invalidation(keys: Value) -> Value {
 pub fn told(cx: &mut Cx, conn: &mut Conn, line: &str, keys: &[&str]) {
     let keys: Vec<String> = keys.iter().map(|key| cx.key(key)).collect();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-    let (got, want) = (conn.try_read(Duration::from_secs(10)), invalidation(bulks(&keys)));
+    let (got, want) = (conn.try_read(EVENTUALLY), invalidation(bulks(&keys)));
     if got.as_ref() != Some(&want) {
         cx.fail(line, got, want);
     }

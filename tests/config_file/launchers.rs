@@ -4,6 +4,7 @@
 
 use super::*;
 use crate::tools::run_within;
+use crate::util::EVENTUALLY;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -34,7 +35,7 @@ fn install(name: &str, files: &[&str], script: &str) -> PathBuf {
 
 #[track_caller]
 fn succeed(command: &mut Command) -> String {
-    let output = run_within(command, b"", 5 * LIMIT);
+    let output = run_within(command, b"", 5 * EVENTUALLY);
     assert_eq!(output.code, Some(0), "{}\n{}", output.out, output.err);
     output.out
 }

@@ -1,7 +1,7 @@
 //! The files of members, beside what their cluster stores.
 
 use super::*;
-use crate::util::free_addr;
+use crate::util::{EVENTUALLY, free_addr};
 
 /// Starts a coordinator from the file `first`, and a node from the main file.
 fn cluster() -> (Home, Server, Server) {
@@ -21,7 +21,7 @@ fn served(server: &Server, line: &str) {
     wait_for(line, || {
         let mut conn = server.conn();
         conn.send(line);
-        !matches!(conn.try_read(LIMIT), None | Some(Value::Error(_)))
+        !matches!(conn.try_read(EVENTUALLY), None | Some(Value::Error(_)))
     });
 }
 

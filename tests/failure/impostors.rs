@@ -2,11 +2,10 @@
 //! later.
 
 use crate::cluster::harness::{Cluster, Home};
-use crate::util::{Conn, Server, Value, free_addr, request, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, free_addr, request, wait_for};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 /// A listener in the place of a node, and the data that coordinators sent on each connection.
 struct Listener(Arc<Mutex<Vec<Vec<u8>>>>);
@@ -139,7 +138,7 @@ fn a_listener_at_a_dead_nodes_port_gets_nothing_that_opens_another() {
         conn.send("ACL WHOAMI");
         conn.finish();
         let mut last = conn.read();
-        while let Some(reply) = conn.try_read(Duration::from_secs(10)) {
+        while let Some(reply) = conn.try_read(EVENTUALLY) {
             last = reply;
         }
         assert_eq!(last.text(), "default");

@@ -2,7 +2,7 @@
 //! link used the wrong database.
 
 use crate::failure::Cluster;
-use crate::util::{Server, Value, backend, request, wait_for};
+use crate::util::{EVENTUALLY, Server, Value, backend, request, wait_for};
 use socket2::{Domain, Socket, Type};
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -19,10 +19,10 @@ fn replies_larger_than_the_bound_arrive_though_nothing_more_is_sent() {
         let get = request(&[b"GET", b"v"]);
         conn.send_raw(&get.repeat(4));
         // Wait until the first reply has filled every buffer on its way.
-        assert!(conn.try_read(Duration::from_secs(10)).is_some());
+        assert!(conn.try_read(EVENTUALLY).is_some());
         std::thread::sleep(Duration::from_millis(300));
         for _ in 0..3 {
-            let reply = conn.try_read(Duration::from_secs(10)).expect("a reply");
+            let reply = conn.try_read(EVENTUALLY).expect("a reply");
             assert!(reply == Value::Bulk(value.clone()));
         }
     }

@@ -1,9 +1,9 @@
 //! `larder import --follow`.
 
 use super::contents::{assert_equal, fill, library};
-use super::{LIMIT, has_command, import, redis, run, url};
+use super::{has_command, import, redis, run, url};
 use crate::cluster::harness::Cluster;
-use crate::util::{Conn, Server, Value, free_port, larder, noise, ok, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, free_port, larder, noise, ok, wait_for};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
@@ -28,7 +28,7 @@ impl Importer {
 
     #[track_caller]
     fn wait_line(&self, text: &str) {
-        let mut lines = std::iter::from_fn(|| self.lines.recv_timeout(LIMIT).ok());
+        let mut lines = std::iter::from_fn(|| self.lines.recv_timeout(EVENTUALLY).ok());
         assert!(lines.any(|line| line.contains(text)), "no {text:?}: {}", self.process.stderr());
     }
 
@@ -60,7 +60,7 @@ fn under_writes<T>(source: &Server, work: impl FnOnce() -> T) -> T {
     let (is_done, mut conn, began) = (AtomicBool::new(false), source.conn(), Instant::now());
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            while !is_done.load(Relaxed) && began.elapsed() < LIMIT {
+            while !is_done.load(Relaxed) && began.elapsed() < EVENTUALLY {
                 run(&mut conn, "INCR counter; RPUSH log x; DEBUG SLEEP 0.002");
             }
         });
@@ -82,7 +82,7 @@ const WRITES: &str = "MSET w1 3 w2 2 w3 1; MSETNX n1 a n2 b; DEL n1 number; RENA
     XAUTOCLAIM events g e 0 0; INCRBYFLOAT float 0.1; HINCRBYFLOAT hash2 a 0.5; SETEX relative 5000 v;
     GETEX w1 EX 7000; EXPIRE set 6000; PUBLISH channel m; MULTI; INCR a; SELECT 7; INCR b; EXEC;
     SWAPDB 7 3; SELECT 15; FLUSHDB; SELECT 0; EVAL redis.call('INCR','a')redis.call('INCR','c') 0;
-    XADD events MAXLEN ~ 10 LIMIT 100 * f v; XTRIM events MINID ~ 200 LIMIT 100; FUNCTION DELETE first";
+    XADD events MAXLEN ~ 10 EVENTUALLY 100 * f v; XTRIM events MINID ~ 200 EVENTUALLY 100; FUNCTION DELETE first";
 
 /// Only newer servers have these commands or options.
 const NEWER_WRITES: [&str; 14] = [

@@ -2,12 +2,10 @@
 
 use crate::commands::Cluster;
 use crate::limits::{clients::raise_descriptor_limit, resident};
-use crate::util::{Conn, Server, Value, request, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, request, wait_for};
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Runs a case on a node, and on a coordinator over three nodes.
 fn on_both(args: &[&str], case: impl Fn(&Server)) {
@@ -186,7 +184,7 @@ fn the_largest_client_is_closed_first() {
             println!("{what}");
             let small = send_parts(server, 5, &[&part]);
             let mut largest = TcpStream::connect(&server.addr).unwrap();
-            largest.set_write_timeout(Some(PATIENCE)).unwrap();
+            largest.set_write_timeout(Some(EVENTUALLY)).unwrap();
             // The connection may be closed while the client is still writing.
             largest.write_all(&bytes).ok();
             wait_for("the largest is closed", || clients(&mut conn) == 6);

@@ -3,7 +3,7 @@
 use super::resident;
 use crate::commands::Cluster;
 use crate::tools::failed;
-use crate::util::{Conn, Server, Value, request, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, request, wait_for};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -417,11 +417,11 @@ fn names_count_towards_the_memory_of_clients() {
             let mut conns: Vec<Conn> = (0..8).map(|_| server.conn()).collect();
             for conn in &mut conns {
                 conn.send_raw(&request(&[words, &[&name[..]]].concat()));
-                conn.try_read(Duration::from_secs(10));
+                conn.try_read(EVENTUALLY);
             }
             let is_open = |conn: &mut Conn| {
                 conn.send("PING");
-                conn.try_read(Duration::from_secs(10)).is_some()
+                conn.try_read(EVENTUALLY).is_some()
             };
             // A name is counted a moment after the reply.
             wait_for("clients are evicted", || {

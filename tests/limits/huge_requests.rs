@@ -1,17 +1,14 @@
 //! A request that keeps a coordinator or a node busy for longer than their timeouts fails neither itself nor others.
 
-use crate::util::{Server, Value, ok, request};
+use crate::util::{EVENTUALLY, Server, Value, ok, request};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::time::Duration;
-
-const LONG: Duration = Duration::from_secs(120);
 
 /// Sends requests while another client counts up. Returns the last of the `lines` lines of their replies.
 fn beside_another_client(requests: Vec<u8>, lines: usize) -> String {
     let up = Server::up(&["--backend-timeout-ms", "1000"]);
     let mut stream = TcpStream::connect(&up.addr).unwrap();
-    stream.set_read_timeout(Some(LONG)).unwrap();
+    stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
     let huge = std::thread::spawn(move || {
         stream.write_all(&requests).unwrap();
         let replies = BufReader::new(stream).lines().take(lines).map(Result::unwrap);
@@ -21,7 +18,7 @@ fn beside_another_client(requests: Vec<u8>, lines: usize) -> String {
     while !huge.is_finished() {
         count += 1;
         other.send("INCR {k}other");
-        assert_eq!(other.try_read(LONG), Some(Value::Int(count)));
+        assert_eq!(other.try_read(EVENTUALLY), Some(Value::Int(count)));
     }
     huge.join().unwrap()
 }

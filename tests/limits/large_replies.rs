@@ -1,11 +1,10 @@
 //! Replies that are too large for a coordinator, or that would contain the same value again and again.
 
-use crate::util::{Server, Value, keys, ok};
+use crate::util::{EVENTUALLY, Server, Value, keys, ok};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-const LONG: Duration = Duration::from_secs(60);
 const SMALL: [&str; 2] = ["--maxmemory-clients", "20mb"];
 
 /// Previously, the limit held for the reply of each node, so the client was disconnected.
@@ -63,7 +62,7 @@ fn a_reply_of_any_length_can_be_dropped() {
     conn.send("EXEC");
     let refused = loop {
         other.send("GET small");
-        assert_eq!(other.try_read(LONG), Some(Value::Bulk(b"1".to_vec())));
+        assert_eq!(other.try_read(EVENTUALLY), Some(Value::Bulk(b"1".to_vec())));
         if let Some(reply) = conn.try_read(Duration::from_millis(1)) {
             break reply.text();
         }
@@ -77,7 +76,7 @@ fn a_transaction_does_not_return_a_large_value_any_number_of_times() {
     let node = Server::node(&["--maxmemory-clients", "0"]);
     assert_eq!(node.conn().cmd("SETRANGE v 99999999 x"), Value::Int(100_000_000));
     let mut stream = TcpStream::connect(&node.addr).unwrap();
-    stream.set_read_timeout(Some(LONG)).unwrap();
+    stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
     // A write is not executed either, so nothing is lost that the client has not got.
     let request = format!("MULTI\r\n{}GETDEL v\r\nEXEC\r\n", "GETEX v\r\n".repeat(11));
     stream.write_all(request.as_bytes()).unwrap();

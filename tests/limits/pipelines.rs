@@ -2,13 +2,10 @@
 
 use crate::commands::Cluster;
 use crate::limits::resident;
-use crate::util::{Server, Value, request, wait_for};
+use crate::util::{EVENTUALLY, Server, Value, request, wait_for};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-
-/// Maximum time for which a client may be unable to write or read. Pauses are normally far shorter.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Runs a case on a node, and on a coordinator over three nodes.
 fn on_both(args: &[&str], case: impl Fn(&Server)) {
@@ -20,8 +17,8 @@ fn on_both(args: &[&str], case: impl Fn(&Server)) {
 
 fn connect(server: &Server) -> TcpStream {
     let stream = TcpStream::connect(&server.addr).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
+    stream.set_write_timeout(Some(EVENTUALLY)).unwrap();
     stream
 }
 
@@ -147,7 +144,7 @@ fn a_slow_reader_is_slowed_down_and_not_closed() {
 fn write_until_closed(server: &Server, request: &[u8], most: usize) -> usize {
     let mut stream = connect(server);
     // The server may work through megabytes of short requests before it reads again.
-    stream.set_write_timeout(Some(4 * PATIENCE)).unwrap();
+    stream.set_write_timeout(Some(2 * EVENTUALLY)).unwrap();
     let (chunk, mut written) = (request.repeat((1 << 20) / request.len() + 1), 0);
     loop {
         match stream.write(&chunk) {

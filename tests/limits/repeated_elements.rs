@@ -1,10 +1,8 @@
 //! Collections whose elements repeat, or were selected by a scan, and results that take more memory than their elements.
 
-use crate::util::{Conn, Server, Value, ok};
+use crate::util::{Conn, EVENTUALLY, Server, Value, ok};
 use std::collections::HashSet;
 use std::time::Duration;
-
-const LONG: Duration = Duration::from_secs(60);
 
 /// Returns the numbers below `count`, each between two texts.
 fn numbers(count: usize, before: &str, after: &str) -> String {
@@ -32,7 +30,7 @@ fn elements_that_a_scan_has_selected_are_drawn() {
         long(&mut conn, &format!("{add} part {}", page.join(" ")));
         for line in draws {
             conn.send(line);
-            let drawn = conn.try_read(LONG).expect(line);
+            let drawn = conn.try_read(EVENTUALLY).expect(line);
             let distinct: HashSet<String> = drawn.items().iter().map(Value::text).collect();
             assert!(line.ends_with(&format!(" {}", distinct.len())), "{line}: {}", distinct.len());
         }

@@ -1,7 +1,7 @@
 //! Clients that are not logged in, or send incomplete requests, do not delay others. Guessing passwords is slow, and is
 //! logged.
 
-use crate::util::{Conn, Server, Value, http, introduce, ok, request, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, http, introduce, ok, request, wait_for};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ fn guesses_are_answered_ever_later_then_the_connection_is_closed() {
         // All attempts are sent at once, but are checked one after another.
         conn.send_raw(&request(guess).repeat(1000));
         let mut count = 0;
-        while let Some(reply) = conn.try_read(Duration::from_secs(10)) {
+        while let Some(reply) = conn.try_read(EVENTUALLY) {
             assert_eq!(reply, Value::Error(WRONGPASS.into()));
             count += 1;
             if count == 5 {

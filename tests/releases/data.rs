@@ -1,9 +1,9 @@
 //! The directories and files of the releases open whole. Each recorded cluster has loopback addresses of its own.
 
 use super::recorded;
-use crate::cluster::harness::{AGREE, overview, wait_settled};
+use crate::cluster::harness::{overview, wait_settled};
 use crate::tools::run;
-use crate::util::{Server, free_port, larder, ok, wait_for};
+use crate::util::{EVENTUALLY, Server, free_port, larder, ok, wait_for};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -116,7 +116,7 @@ fn assert_replies(addr: &str, record: &Json) {
         let (words, expected, began) = (texts(&pair[0]), &pair[1], Instant::now());
         let mut reply = ask(addr, &words);
         // A cluster needs a moment to serve, and to list its functions.
-        while reply != *expected && began.elapsed() < AGREE {
+        while reply != *expected && began.elapsed() < EVENTUALLY {
             reply = ask(addr, &words);
         }
         assert_eq!(reply, *expected, "{words:?}");

@@ -30,7 +30,7 @@ fn admitting(server: &Server, login: &str) -> usize {
     let admits = |addr: &&String| {
         let mut socket = std::net::TcpStream::connect(addr).unwrap();
         let first = if login.is_empty() { "PING".to_owned() } else { format!("AUTH {login}") };
-        socket.set_read_timeout(Some(LIMIT)).unwrap();
+        socket.set_read_timeout(Some(EVENTUALLY)).unwrap();
         socket.write_all(format!("{first}\r\nDBSIZE\r\nQUIT\r\n").as_bytes()).unwrap();
         let mut replies = Vec::new();
         // The ports for heartbeats and for HTTP may reset the connection.
@@ -239,7 +239,7 @@ fn three_servers_rotate_passwords_and_certificates_without_an_outage() {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let began = std::time::Instant::now();
-                while !is_over.load(SeqCst) && began.elapsed() < LIMIT {
+                while !is_over.load(SeqCst) && began.elapsed() < EVENTUALLY {
                     everywhere(name, "MSET a 1 b 2 c 3 d 4");
                     everywhere(name, "WATCH a b c d");
                 }

@@ -1,12 +1,13 @@
 //! Messages recommend what a user of `larder server` can do.
 
-use super::{LIMIT, Site, Starting};
+use super::{Site, Starting};
+use crate::util::EVENTUALLY;
 
 #[test]
 fn a_server_that_waits_to_found_a_cluster_names_its_own_flags() {
     let site = Site::new();
     let Starting(_server, lines, _) = site.machine(1, "");
-    let mut lines = std::iter::from_fn(|| lines.recv_timeout(LIMIT).ok());
+    let mut lines = std::iter::from_fn(|| lines.recv_timeout(EVENTUALLY).ok());
     let said = lines.find(|line| line.starts_with("Not serving yet")).unwrap();
     assert!(said.contains("the same --join") && !said.contains("--data-dir"), "{said}");
     let help = site.run("server --help").out;

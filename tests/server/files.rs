@@ -59,7 +59,7 @@ fn save(server: &Server, count: usize) {
 fn wait_logged(server: &Server, text: &str) {
     let began = std::time::Instant::now();
     while !server.stderr().contains(text) {
-        assert!(began.elapsed() < LIMIT, "the log lacks \"{text}\":\n{}", server.stderr());
+        assert!(began.elapsed() < EVENTUALLY, "the log lacks \"{text}\":\n{}", server.stderr());
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -35,7 +35,7 @@ fn a_server_that_does_not_serve_yet_says_so_in_every_way() {
 /// Repeats a request, also on new connections, until `is_over`. Returns the errors other than LOADING.
 fn errors_of(addr: &str, request: &str, is_over: &AtomicBool) -> Vec<String> {
     let (began, mut errors) = (Instant::now(), Vec::new());
-    let goes_on = || !is_over.load(SeqCst) && began.elapsed() < LIMIT;
+    let goes_on = || !is_over.load(SeqCst) && began.elapsed() < EVENTUALLY;
     while goes_on() {
         std::thread::sleep(Duration::from_millis(1));
         let Ok(mut socket) = TcpStream::connect(addr) else { continue };

@@ -219,7 +219,7 @@ fn rebalance_waits_until_the_next_machine_may_stop() {
     assert!(servers[2].terminate().success());
     wait_taken_over(&site, 3);
     let (mut waiting, lines) = Server::launch(&mut site.command(&rebalance(1)));
-    assert_eq!(lines.recv_timeout(LIMIT).unwrap(), "2 of 3 nodes are up: waiting for 1 more");
+    assert_eq!(lines.recv_timeout(EVENTUALLY).unwrap(), "2 of 3 nodes are up: waiting for 1 more");
     site.run(&format!("cluster rebalance {} --nodes 2", site.addr(1))).ok();
     servers[2] = site.machine(3, "").ready();
     assert!(waiting.wait_exit().success(), "{}", waiting.last_words());
@@ -452,7 +452,7 @@ fn a_server_answers_for_its_own_node_in_order_and_after_the_standby() {
         });
     }
     for mut conn in conns {
-        let reply = conn.try_read(LIMIT);
+        let reply = conn.try_read(EVENTUALLY);
         let is_safe = |it: &Value| matches!(it, Value::Error(_)) || *it == Value::Bulk("6".into());
         assert!(reply.as_ref().is_none_or(is_safe), "{reply:?}");
     }

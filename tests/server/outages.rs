@@ -9,7 +9,7 @@ fn ask(site: &Site, number: usize, line: &str) -> Value {
         // A server closes its connections once.
         let mut conn = Conn::tcp(&site.addr(number));
         conn.send(line);
-        if let Some(reply) = conn.try_read(LIMIT) {
+        if let Some(reply) = conn.try_read(EVENTUALLY) {
             return reply;
         }
     }
@@ -105,7 +105,7 @@ fn no_request_runs_after_its_client_was_sent_away() {
         std::thread::sleep(Duration::from_millis(1500));
         writers.iter_mut().zip(&keys).for_each(|(conn, key)| conn.send(&format!("SET {key} old")));
         for conn in &mut writers {
-            while conn.try_read(LIMIT).is_some() {}
+            while conn.try_read(EVENTUALLY).is_some() {}
             assert!(conn.closed());
         }
         site.set_dropped(one, other, false);
@@ -137,7 +137,7 @@ fn wait_balanced(proxy: &Server, count: usize) {
         let mut conn = Conn::try_tcp(&proxy.addr)?;
         conn.send_all(&[format!("EXISTS{keys}"), "SENTINEL MYID".to_owned()]);
         conn.try_read(Duration::from_secs(1)).filter(|it| *it == Value::Int(100))?;
-        Some(conn.try_read(LIMIT)?.text())
+        Some(conn.try_read(EVENTUALLY)?.text())
     };
     let servers = || (0..6).map(served_by).collect::<Option<std::collections::BTreeSet<_>>>();
     wait_for("HAProxy", || servers().is_some_and(|it| it.len() == count));

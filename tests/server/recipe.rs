@@ -44,10 +44,10 @@ fn the_recipe_works_without_a_warning() {
         let python = format!("{} <<'END'\n{code}END", interpreter().display());
         let script = if language == "python" { python } else { format!("{exports}{code}") };
         if code.contains("cluster status") {
-            let status = || run_within(&mut shell(&site, &script), b"", LIMIT).out;
+            let status = || run_within(&mut shell(&site, &script), b"", EVENTUALLY).out;
             wait_for("the standbys", || status().contains("3/3 in sync"));
         }
-        let output = run_within(&mut shell(&site, &script), b"", 2 * LIMIT);
+        let output = run_within(&mut shell(&site, &script), b"", 2 * EVENTUALLY);
         assert_eq!(output.code, Some(0), "{code}{}{}", output.out, output.err);
         assert!(
             !(output.err + &output.out).to_lowercase().contains("warning"),
@@ -63,5 +63,5 @@ fn the_recipe_works_without_a_warning() {
     );
     let get =
         format!("{exports}larder client rediss://{} --cacert tls.crt get greeting", site.host(4));
-    assert_eq!(run_within(&mut shell(&site, &get), b"", LIMIT).ok().trim(), "hello");
+    assert_eq!(run_within(&mut shell(&site, &get), b"", EVENTUALLY).ok().trim(), "hello");
 }

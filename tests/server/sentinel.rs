@@ -108,7 +108,7 @@ fn lettuce(mut conn: Conn) -> Conn {
 
 fn next_switch(conn: &mut Conn) -> String {
     loop {
-        let message = texts(&conn.try_read(LIMIT).expect("a message"));
+        let message = texts(&conn.try_read(EVENTUALLY).expect("a message"));
         if let [.., channel, text] = &message[..]
             && channel == "+switch-master"
         {

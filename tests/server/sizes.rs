@@ -110,7 +110,7 @@ fn long_values_still_come_from_files_and_pipes() {
     for (name, source) in [("aof", "aof"), ("aof", "-"), ("rdb", "rdb"), ("rdb", "-")] {
         assert_eq!(server.conn().cmd("FLUSHALL"), ok());
         let mut command = site.command(&format!("import {source} {}", server.addr));
-        run_within(&mut command, &fs::read(site.path(name)).unwrap(), LIMIT).ok();
+        run_within(&mut command, &fs::read(site.path(name)).unwrap(), EVENTUALLY).ok();
         check(&server);
     }
     stop(server);

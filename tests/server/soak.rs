@@ -70,7 +70,7 @@ impl Soak {
         for (at, server) in starting {
             // On a busy machine, six logs take longer to load than other tests allow for a start.
             let addr = self.site.addr(at + 1);
-            wait_within("the server serves", 2 * LIMIT, || {
+            wait_within("the server serves", 2 * EVENTUALLY, || {
                 TcpStream::connect(&addr).is_ok() && Conn::tcp(&addr).cmd("PING").text() == "PONG"
             });
             self.servers[at] = server.ready();
@@ -98,7 +98,7 @@ impl Soak {
         wait_for(&line, || {
             let mut conn = self.servers[0].conn();
             conn.send(&line);
-            conn.try_read(LIMIT) == Some(ok())
+            conn.try_read(EVENTUALLY) == Some(ok())
         });
     }
 

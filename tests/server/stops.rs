@@ -104,7 +104,7 @@ fn the_health_check_holds_a_rolling_update_back() {
     let keys = fill(&servers[0]);
     for at in 0..3 {
         let (mut reader, is_over) = (servers[(at + 1) % 3].conn(), AtomicBool::new(false));
-        let end = Instant::now() + 2 * LIMIT;
+        let end = Instant::now() + 2 * EVENTUALLY;
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 for number in

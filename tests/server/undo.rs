@@ -74,7 +74,7 @@ fn times_are_taken_as_people_type_them() {
     let site = Site::new();
     let run = |time| {
         let mut command = site.command("restore --check . --until");
-        run_within(command.arg(time).env("TZ", "CET-1CEST,M3.5.0,M10.5.0/3"), b"", LIMIT)
+        run_within(command.arg(time).env("TZ", "CET-1CEST,M3.5.0,M10.5.0/3"), b"", EVENTUALLY)
     };
     for time in [
         "2024-03-01 14:05",

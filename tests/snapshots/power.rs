@@ -6,6 +6,7 @@ use super::disk::Disk;
 use super::*;
 use crate::cluster::harness::SmallDisk;
 use crate::cluster::load::seed_and_seconds;
+use crate::util::EVENTUALLY;
 use std::fs;
 use std::process::Command;
 use std::time::Instant;
@@ -34,7 +35,7 @@ fn repeat(mut conn: Conn, request: &str, replies: usize) -> Vec<(i64, Instant)> 
     let mut seen = Vec::new();
     loop {
         conn.send_raw(request.as_bytes());
-        let last = std::iter::from_fn(|| conn.try_read(LIMIT)).nth(replies - 1);
+        let last = std::iter::from_fn(|| conn.try_read(EVENTUALLY)).nth(replies - 1);
         match last {
             Some(Value::Array(all)) => seen.push((all[0].int(), Instant::now())),
             Some(Value::Int(number)) => seen.push((number, Instant::now())),
@@ -140,14 +141,14 @@ fn a_failed_sync_is_never_acknowledged_and_a_rewrite_mends_it() {
         assert_eq!(conn.cmd("WAITAOF 1 0 0").items()[0].int(), 1);
         disk.set("failing", true);
         conn.send("SET k new");
-        assert_eq!(conn.try_read(LIMIT), (policy == "everysec").then(ok));
+        assert_eq!(conn.try_read(EVENTUALLY), (policy == "everysec").then(ok));
         await_info(&mut other, "aof_last_write_status", "err");
         let refusal = other.cmd("SET k newer").text();
         assert!(refusal.starts_with("MISCONF") && refusal.contains("Input/output"), "{refusal}");
         let mut reader = node.conn();
         reader.send("GET k");
         assert_eq!(
-            reader.try_read(LIMIT).map(|it| it.text()),
+            reader.try_read(EVENTUALLY).map(|it| it.text()),
             (policy == "everysec").then(|| "new".into())
         );
         if policy == "everysec" {

@@ -1,6 +1,7 @@
 //! Clients that move money between accounts, by transactions and scripts, and count how often they have.
 
 use super::*;
+use crate::util::EVENTUALLY;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -50,7 +51,7 @@ fn transfer(mut conn: Conn, client: usize, is_over: &AtomicBool) -> [i64; 2] {
         let plain = format!("SET filler:{from} {filler}\r\nINCR plain:{client}");
         for (count, (request, replies)) in counts.iter_mut().zip([(request, replies), (plain, 2)]) {
             conn.send_raw(format!("{request}\r\n").as_bytes());
-            match std::iter::from_fn(|| conn.try_read(LIMIT)).nth(replies - 1) {
+            match std::iter::from_fn(|| conn.try_read(EVENTUALLY)).nth(replies - 1) {
                 Some(Value::Array(all)) if matches!(all[2], Value::Int(_)) => *count = all[2].int(),
                 Some(Value::Int(number)) => *count = number,
                 Some(_) => std::thread::sleep(Duration::from_millis(5)),

@@ -1,13 +1,12 @@
 //! A closed standard output does not stop a server, advice is consistent, and unusual memory limits are reported.
 
 use crate::tools::{Output, run, run_within};
-use crate::util::{Conn, Server, Value, larder, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, larder, wait_for};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 fn refused(args: &[&str]) -> Output {
-    let output = run_within(&mut larder(args), b"", Duration::from_secs(20));
+    let output = run_within(&mut larder(args), b"", EVENTUALLY);
     assert!(matches!(output.code, Some(1 | 2)), "{args:?}: {output:#?}");
     output
 }

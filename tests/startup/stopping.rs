@@ -1,10 +1,8 @@
 //! Clean shutdown by signals and SHUTDOWN, for every role, idle and under load.
 
 use crate::commands::Cluster;
-use crate::util::{Conn, Server, Value, request, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, request, wait_for};
 use std::time::{Duration, Instant};
-
-const LIMIT: Duration = Duration::from_secs(10);
 
 #[test]
 fn signals() {
@@ -137,7 +135,7 @@ fn loaded(addr: &str, batch: usize) -> Vec<Conn> {
 
 /// Reads replies until the connection is closed. They must be complete and count up from 1. Returns their number.
 fn replies(conn: &mut Conn) -> usize {
-    let (bytes, closed) = conn.drain_raw(Duration::from_secs(5));
+    let (bytes, closed) = conn.drain_raw(EVENTUALLY);
     assert!(closed, "the connection is closed");
     let (mut at, mut count) = (0, 0);
     while at < bytes.len() {
@@ -206,7 +204,7 @@ fn a_batch_that_was_taken_is_answered_whole() {
             !server.conn().cmd("INFO stats").text().contains("keyspace_hits:0\r")
         });
         server.signal("TERM");
-        let (bytes, closed) = conn.drain_raw(LIMIT);
+        let (bytes, closed) = conn.drain_raw(EVENTUALLY);
         assert!(closed);
         let (mut at, mut count) = (0, 0);
         while at < bytes.len() {

@@ -1,7 +1,7 @@
 //! What servers tell systemd, played by a socket of the test.
 
-use crate::cluster::harness::{AGREE, Home, wait_settled};
-use crate::util::{Server, free_addr, larder, ok};
+use crate::cluster::harness::{Home, wait_settled};
+use crate::util::{EVENTUALLY, Server, free_addr, larder, ok};
 use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Instant;
@@ -18,7 +18,7 @@ impl Unit {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
-        socket.set_read_timeout(Some(3 * AGREE)).unwrap();
+        socket.set_read_timeout(Some(EVENTUALLY)).unwrap();
         let (sender, messages) = sync_channel(1000);
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
@@ -38,7 +38,7 @@ impl Unit {
     /// Returns the next messages, up to one with this text.
     #[track_caller]
     fn until(&self, text: &str) -> String {
-        let (mut all, deadline) = (String::new(), Instant::now() + AGREE);
+        let (mut all, deadline) = (String::new(), Instant::now() + EVENTUALLY);
         while !all.contains(text) {
             let left = deadline.saturating_duration_since(Instant::now());
             let Ok(message) = self.messages.recv_timeout(left) else {

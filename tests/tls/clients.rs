@@ -1,7 +1,9 @@
 //! Clients of the TLS port and of HTTPS, and Larder's own commands.
 
-use super::{CLIENT, LIMIT, Site, await_log, check_has, large};
-use crate::util::{Conn, Server, Value, busy, free_addr, free_port, ok, request, wait_for};
+use super::{CLIENT, Site, await_log, check_has, large};
+use crate::util::{
+    Conn, EVENTUALLY, Server, Value, busy, free_addr, free_port, ok, request, wait_for,
+};
 use std::io::Read;
 use std::net::TcpStream;
 use std::process::Command;
@@ -85,7 +87,7 @@ fn unfinished_handshakes_are_bounded_in_number_and_time() {
     await_log(&node, "too many handshakes");
     assert!(site.admits(&node, CLIENT));
     for mut socket in silent {
-        socket.set_read_timeout(Some(LIMIT)).unwrap();
+        socket.set_read_timeout(Some(EVENTUALLY)).unwrap();
         assert_eq!(socket.read(&mut [0]).unwrap(), 0);
     }
 }

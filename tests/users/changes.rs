@@ -1,8 +1,7 @@
 //! Changes of rules reach open connections.
 
 use super::{at_each_role, refused, set, user};
-use crate::util::{Server, Value, ok, wait_for};
-use std::time::Duration;
+use crate::util::{EVENTUALLY, Server, Value, ok, wait_for};
 
 #[test]
 fn the_next_request_has_the_new_rules() {
@@ -18,7 +17,7 @@ fn the_next_request_has_the_new_rules() {
         assert!(admin.cmd("INFO stats").text().contains("acl_access_denied_cmd:50\r"));
         conn.send_raw(b"ACL DELUSER u\r\nDEL k\r\nDEL k\r\n");
         assert_eq!(conn.read(), Value::Int(1));
-        assert!(conn.drain_raw(Duration::from_secs(10)).1);
+        assert!(conn.drain_raw(EVENTUALLY).1);
         assert_eq!(admin.cmd("GET k").text(), "v");
     });
 }

@@ -1,6 +1,6 @@
 //! A blocking client connection that sends raw bytes and parses replies.
 
-use super::Value;
+use super::{EVENTUALLY, Value};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use socket2::SockRef;
 use std::io::{ErrorKind, Read, Write};
@@ -9,9 +9,6 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// Maximum time for a reply, after which the test fails.
-const REPLY_LIMIT: Duration = Duration::from_secs(10);
 
 /// A connection to a server.
 pub struct Conn {
@@ -54,7 +51,7 @@ impl Conn {
     pub fn tls(addr: &str, config: ClientConfig) -> Conn {
         let socket = TcpStream::connect(addr).unwrap();
         socket.set_nodelay(true).unwrap();
-        socket.set_read_timeout(Some(REPLY_LIMIT)).unwrap();
+        socket.set_read_timeout(Some(EVENTUALLY)).unwrap();
         let tls = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap()).unwrap();
         Conn::new(Stream::Tls(Box::new(StreamOwned::new(tls, socket))))
     }
@@ -132,28 +129,28 @@ impl Conn {
         )
     }
 
-    /// Returns the next reply. Panics if there is none within 10 s, or if the connection is closed.
+    /// Returns the next reply. Panics if there is none in time, or if the connection is closed.
     pub fn read(&mut self) -> Value {
         self.read_for("(read)")
     }
 
     fn read_for(&mut self, what: &str) -> Value {
-        let value = self.try_read(REPLY_LIMIT);
+        let value = self.try_read(EVENTUALLY);
         let what = what.get(..200).unwrap_or(what);
         value.unwrap_or_else(|| match self.eof {
             true => panic!("connection closed instead of a reply to: {what}"),
-            false => panic!("no reply in {REPLY_LIMIT:?} to: {what}"),
+            false => panic!("no reply in {EVENTUALLY:?} to: {what}"),
         })
     }
 
-    /// Returns the bytes of the next reply. Panics if there is none within 10 s.
+    /// Returns the bytes of the next reply. Panics if there is none in time.
     pub fn read_raw(&mut self) -> Vec<u8> {
-        let deadline = Instant::now() + REPLY_LIMIT;
+        let deadline = Instant::now() + EVENTUALLY;
         loop {
             if let Some((_, length)) = Value::parse(&self.buffer) {
                 return self.buffer.drain(..length).collect();
             }
-            assert!(self.fill(deadline), "no reply in {REPLY_LIMIT:?}");
+            assert!(self.fill(deadline), "no reply in {EVENTUALLY:?}");
         }
     }
 
@@ -171,10 +168,10 @@ impl Conn {
         }
     }
 
-    /// Returns whether the server closes the connection within 5 s without sending anything.
+    /// Returns whether the server closes the connection eventually, without sending anything.
     pub fn closed(&mut self) -> bool {
         if self.buffer.is_empty() && !self.eof {
-            self.fill(Instant::now() + Duration::from_secs(5));
+            self.fill(Instant::now() + EVENTUALLY);
         }
         self.buffer.is_empty() && self.eof
     }

@@ -1,9 +1,7 @@
 //! Clients that take fill leases (LEASEGET), or wait for them.
 
-use super::{Conn, Server, Value, wait_for};
+use super::{Conn, EVENTUALLY, Server, Value, wait_for};
 use std::time::{Duration, Instant};
-
-const LONG: Duration = Duration::from_secs(60);
 
 /// Returns the reply to a hit.
 pub fn hit(value: &str) -> Value {
@@ -51,7 +49,7 @@ pub fn wait_blocked(servers: &[&Server], count: usize) {
             .parse()
             .unwrap()
     };
-    let deadline = Instant::now() + LONG;
+    let deadline = Instant::now() + EVENTUALLY;
     let state = |server: &&Server| {
         format!(
             "{} blocked\n{}{}",

@@ -1,11 +1,8 @@
 //! A minimal HTTP client for metrics and the API of Prometheus, with one request per connection.
 
+use super::EVENTUALLY;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
-
-/// Timeout for a response.
-const LIMIT: Duration = Duration::from_secs(20);
 
 /// A response.
 #[derive(Debug)]
@@ -35,7 +32,7 @@ impl Page {
 pub fn exchange(addr: &str, request: &[u8]) -> Page {
     let mut stream =
         TcpStream::connect(addr).unwrap_or_else(|error| panic!("no connection to {addr}: {error}"));
-    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
     stream.write_all(request).unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).unwrap();

@@ -1,12 +1,10 @@
 //! A real Prometheus that scrapes servers of a test.
 
 use super::http::get;
-use super::{Server, free_addr, wait_for};
+use super::{EVENTUALLY, Server, free_addr, wait_for};
 use serde_json::Value as Json;
 use std::process::Command;
 use std::time::{Duration, Instant};
-
-const LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Prometheus {
     pub process: Server,
@@ -59,7 +57,7 @@ impl Prometheus {
             if values == [expected.to_string()] {
                 return;
             }
-            assert!(began.elapsed() < LIMIT, "{expression} is {values:?}, not {expected}");
+            assert!(began.elapsed() < EVENTUALLY, "{expression} is {values:?}, not {expected}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }

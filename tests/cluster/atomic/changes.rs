@@ -1,9 +1,9 @@
 //! Planned changes of a cluster while clients contend for a few accounts.
 
-use super::super::harness::{AGREE, Cluster};
+use super::super::harness::Cluster;
 use super::super::warm;
 use super::exec;
-use crate::util::{Conn, Server, Value, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, wait_for};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::thread::{JoinHandle, spawn};
@@ -25,7 +25,7 @@ fn transfer(mut conn: Conn, seed: u64, commits: &AtomicI64) -> Vec<String> {
             "MULTI\r\nDECR account:{from}\r\nINCR account:{to}\r\nINCR transfers\r\nEXEC\r\n"
         );
         conn.send_raw(lines.as_bytes());
-        match std::iter::from_fn(|| conn.try_read(AGREE)).nth(4) {
+        match std::iter::from_fn(|| conn.try_read(EVENTUALLY)).nth(4) {
             Some(Value::Array(_)) => _ = commits.fetch_add(1, Relaxed),
             Some(other) => errors.push(format!("{other:?}")),
             None => return errors,

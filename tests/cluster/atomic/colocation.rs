@@ -4,7 +4,7 @@ pub mod automatic;
 mod failures;
 mod load;
 
-use crate::cluster::harness::{AGREE, Cluster, cluster_status};
+use crate::cluster::harness::{Cluster, cluster_status};
 use crate::cluster::metadata::{done, is_error, parameter, refused, served};
 use crate::cluster::standbys::contents::{WRITES, contents};
 use crate::cluster::standbys::{self, wait_in_sync};

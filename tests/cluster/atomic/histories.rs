@@ -3,7 +3,7 @@
 //! With an even seed, three coordinators vote; with an odd one, one of two decides.
 
 use super::colocation::automatic::automatic;
-use super::workload::{ALL, PROGRESS, Record, Way, Workload};
+use super::workload::{ALL, Record, Way, Workload};
 use crate::cluster::cuts::{ALONE, Cuts, GROUP};
 use crate::cluster::faults::{Faults, VOTERS};
 use crate::cluster::harness::{Cluster, wait_settled_for};
@@ -11,7 +11,7 @@ use crate::cluster::load::{List, seed_and_seconds};
 use crate::cluster::losses::Losses;
 use crate::cluster::partition::networks;
 use crate::cluster::standbys;
-use crate::util::{ok, wait_for};
+use crate::util::{EVENTUALLY, ok, wait_for};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -63,7 +63,7 @@ fn while_slots_move_and_a_coordinator_crashes() {
         crash(&mut cluster);
         cluster.add_node();
         crash(&mut cluster);
-        wait_settled_for(&cluster.authority().server, 3, PROGRESS);
+        wait_settled_for(&cluster.authority().server, 3, EVENTUALLY);
         let mut leaver = cluster.nodes.remove(0).server;
         leaver.signal("TERM");
         crash(&mut cluster);

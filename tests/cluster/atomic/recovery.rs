@@ -1,8 +1,8 @@
 //! Members fail at each step of a commit. The test is the coordinator, so it can stop between any two steps.
 
-use super::super::harness::{AGREE, Cluster, Member};
+use super::super::harness::{Cluster, Member};
 use super::super::{standbys, warm};
-use crate::util::{Conn, Value, ok, prove, wait_for};
+use crate::util::{Conn, EVENTUALLY, Value, ok, prove, wait_for};
 use larder::cluster::{Secret, slot_of};
 use larder::membership::ClusterKey;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -218,7 +218,7 @@ fn a_transaction_that_waits_ends_with_the_lease_and_reads_nothing() {
     assert!(is_error(&reply, "ABORTED"), "without a lock: {reply:?}");
 
     cluster.authority().server.freeze();
-    let push = waiter.links[0].try_read(AGREE).expect("the wait ends");
+    let push = waiter.links[0].try_read(EVENTUALLY).expect("the wait ends");
     assert_eq!(push.items(), [Value::Int(waiting as i64)]);
     cluster.authority().server.thaw();
     wait_for("the node has a lease", || {

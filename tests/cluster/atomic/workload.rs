@@ -19,8 +19,6 @@ const ROUND: usize = 200;
 /// After this time without a reply, a client takes another connection.
 const REPLY: Duration = Duration::from_millis(2500);
 const AFTER_ERROR: Duration = Duration::from_millis(10);
-/// Maximum time for progress in a cluster without faults, on a busy machine.
-pub const PROGRESS: Duration = Duration::from_secs(60);
 
 /// Takes pairs of a key and an element, which is 0 for a read.
 const APPEND: &str = "local r = {} for i = 1, #ARGV, 2 do r[#r + 1] = ARGV[i + 1] == '0' and \

@@ -1,10 +1,10 @@
 //! A drain keeps its progress, finds nodes that can take its keys, and tells what it has lost.
 
-use crate::cluster::harness::{AGREE, Cluster, Home, cluster_command, shares};
+use crate::cluster::harness::{Cluster, Home, cluster_command, shares};
 use crate::cluster::load::from_environment;
 use crate::limits::connections::{limit_descriptors, next_descriptor};
 use crate::metrics::addrs;
-use crate::util::{Value, http, larder, ok, wait_for};
+use crate::util::{EVENTUALLY, Value, http, larder, ok, wait_for};
 use std::time::{Duration, Instant};
 
 /// Starts nodes with these flags.
@@ -41,7 +41,7 @@ fn no_key_is_lost_while_other_nodes_come_and_go() {
     let (mut leaving, began) = (vec![cluster.nodes.remove(0)], Instant::now());
     leaving[0].server.signal("TERM");
     while leaving[0].server.alive() {
-        assert!(began.elapsed() < 6 * AGREE, "{}", leaving[0].server.stderr());
+        assert!(began.elapsed() < 2 * EVENTUALLY, "{}", leaving[0].server.stderr());
         let visitor = cluster.home.node(&[&cluster.authority().control], &flags);
         std::thread::sleep(Duration::from_millis(500));
         visitor.server.signal("TERM");

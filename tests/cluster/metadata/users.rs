@@ -2,8 +2,8 @@
 
 use super::{ask, done, is_error, refused, served};
 use crate::cluster::group::wait_voters;
-use crate::cluster::harness::{AGREE, Cluster, cluster_command, cluster_status};
-use crate::util::{Conn, Server, ok, wait_for};
+use crate::cluster::harness::{Cluster, cluster_command, cluster_status};
+use crate::util::{Conn, EVENTUALLY, Server, ok, wait_for};
 
 const APP: &str = "AUTH app secret";
 const ADMIN: &str = "AUTH default letmein";
@@ -19,7 +19,7 @@ fn log_in(server: &Server) -> Conn {
 /// Checks that the next reply is an error, or that the connection is closed.
 #[track_caller]
 fn not_admitted(conn: &mut Conn) {
-    let reply = conn.try_read(AGREE);
+    let reply = conn.try_read(EVENTUALLY);
     assert!(reply.iter().all(|reply| is_error(reply, "")), "{reply:?}");
 }
 
@@ -100,7 +100,7 @@ fn neither_a_new_member_nor_a_lost_directory_opens_default() {
     early.cmd("PING");
     cluster.nodes[0].restart();
     refused(&cluster.nodes[0].server, &["DBSIZE"], "NOAUTH");
-    assert!(early.try_read(AGREE).is_none() && early.closed());
+    assert!(early.try_read(EVENTUALLY).is_none() && early.closed());
     done(&cluster.authority().server, &[ADMIN, "SET key value"]);
     refused(&cluster.authority().server, &["GET key"], "NOAUTH");
 
@@ -109,7 +109,7 @@ fn neither_a_new_member_nor_a_lost_directory_opens_default() {
     let mut early = new.server.conn();
     assert!(is_error(&early.cmd("SHUTDOWN"), "CLUSTERDOWN"));
     cluster.authority().server.thaw();
-    assert!(early.try_read(AGREE).is_none() && early.closed());
+    assert!(early.try_read(EVENTUALLY).is_none() && early.closed());
     refused(&new.server, &["GET key"], "NOAUTH");
     done(&new.server, &[ADMIN, "SET key value"]);
 }

@@ -1,14 +1,13 @@
 //! A cluster on three machines, each a network namespace with a voter, and at first with a node and a standby.
 
 use super::in_sync;
-use crate::cluster::atomic::workload::PROGRESS;
 use crate::cluster::group::voters_in;
 use crate::cluster::harness::{Home, is_settled, overview};
 use crate::cluster::history::now;
 use crate::cluster::load::List;
 use crate::cluster::losses::Losses;
 use crate::cluster::partition::{HOSTS, Side, enter, ip, three_machines};
-use crate::util::{Conn, Server, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, wait_for};
 use std::time::{Duration, Instant};
 
 /// A member, and what is needed to restart it.
@@ -135,7 +134,7 @@ impl Machines {
     /// Waits until no slot moves, and all members agree that each owner has a standby in sync on another machine.
     /// Returns these pairs, and the leader.
     pub fn wait_protected(&self) -> (Vec<(usize, usize)>, usize) {
-        let (count, deadline) = ((self.all.len() - HOSTS.len()) / 2, Instant::now() + PROGRESS);
+        let (count, deadline) = ((self.all.len() - HOSTS.len()) / 2, Instant::now() + EVENTUALLY);
         let index = |addr: &str| self.all.iter().position(|one| one.server.addr == addr);
         let look = || {
             let mut conn = self.conn(0);

@@ -3,9 +3,9 @@
 use super::counters::Counters;
 use super::switchover::{patient, switch};
 use super::{logs, standby_of, start};
-use crate::cluster::harness::{AGREE, cluster_command, overview};
+use crate::cluster::harness::{cluster_command, overview};
 use crate::cluster::load::seed_and_seconds;
-use crate::util::{Value, ok, wait_for};
+use crate::util::{EVENTUALLY, Value, ok, wait_for};
 use std::time::{Duration, Instant};
 
 const KEYS: usize = 3000;
@@ -44,7 +44,7 @@ fn try_kill(victim: usize, at_handover: bool, delay: Duration) -> bool {
     let (counters, mut conn) = (Counters::start(cluster.conn()), cluster.conn());
     standby_of(&cluster, victim);
     assert_eq!(conn.cmd(&format!("LARDER LEAVE {}", cluster.nodes[0].id)), ok());
-    let (before, deadline) = (overview(&mut conn)["nodes"].clone(), Instant::now() + AGREE);
+    let (before, deadline) = (overview(&mut conn)["nodes"].clone(), Instant::now() + EVENTUALLY);
     while at_handover && overview(&mut conn)["nodes"] == before && cluster.nodes[0].server.alive() {
         assert!(Instant::now() < deadline, "{}", logs(&cluster));
         std::thread::sleep(Duration::from_micros(500));

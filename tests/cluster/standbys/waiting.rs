@@ -5,8 +5,8 @@ use super::{add_standby, standby_of, wait_in_sync};
 use crate::cluster::atomic::blocked::{block, flat};
 use crate::cluster::atomic::exec;
 use crate::cluster::atomic::recovery::key_sets;
-use crate::cluster::harness::{AGREE, Cluster};
-use crate::util::{Conn, Value, ok};
+use crate::cluster::harness::Cluster;
+use crate::util::{Conn, EVENTUALLY, Value, ok};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Starts two pairs. Also returns sets with an unused key of each.
@@ -95,7 +95,7 @@ fn a_switchover_fails_no_transaction_and_loses_no_element() {
     let (jobs, count, is_over) = (&keys[0], &keys[1], AtomicBool::new(false));
     let [mut producer, mut consumer] = [(); 2].map(|()| cluster.conn());
     assert_eq!(producer.cmd("CONFIG SET backend-timeout-ms 8000"), ok());
-    let deadline = std::time::Instant::now() + 3 * AGREE;
+    let deadline = std::time::Instant::now() + EVENTUALLY;
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for job in

@@ -1,10 +1,10 @@
 //! A node falls silent in the middle of a handover. Other nodes must still be able to stop, without losing a key.
 
-use super::{AGREE, Cluster, add_with, check, start};
+use super::{Cluster, add_with, check, start};
 use crate::cluster::gate::Gate;
 use crate::cluster::harness::shares;
 use crate::cluster::standbys::{in_sync, logs};
-use crate::util::{Value, free_addr, ok, wait_for};
+use crate::util::{EVENTUALLY, Value, free_addr, ok, wait_for};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 
@@ -34,7 +34,7 @@ fn suspend_handover() -> (Cluster, Gate) {
     // The last request of the next handover waits at the gate until the giver is frozen.
     let closed = barrier.lock().unwrap();
     cluster.nodes[GIVER].server.signal("TERM");
-    assert!(arrivals.recv_timeout(AGREE).is_ok(), "{}", logs(&cluster));
+    assert!(arrivals.recv_timeout(EVENTUALLY).is_ok(), "{}", logs(&cluster));
     cluster.nodes[GIVER].server.freeze();
     drop(closed);
     wait_for("the giver is down", || {

@@ -2,8 +2,8 @@
 
 use crate::cluster::load::Stop;
 use crate::cluster::partition::{Side, enter};
-use crate::server::{LIMIT, PORT};
-use crate::util::{Conn, Value, ok, wait_for};
+use crate::server::PORT;
+use crate::util::{Conn, EVENTUALLY, Value, ok, wait_for};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -163,7 +163,7 @@ impl Client {
 
     fn read(&mut self, line: &str) -> Option<Value> {
         let conn = self.conn.as_mut()?;
-        let reply = conn.try_read(LIMIT);
+        let reply = conn.try_read(EVENTUALLY);
         let kind = match &reply {
             None => {
                 assert!(conn.closed(), "no reply to {line}");

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster::harness::{Home, Member, wait_settled};
+use crate::util::EVENTUALLY;
 
 const COUNT: usize = 6000;
 /// What the authority has stored at each step.
@@ -37,7 +38,7 @@ fn change_up_to(cluster: &Cluster, step: usize) -> Conn {
     let (mut operator, began) = (cluster.coordinators[1].server.conn(), std::time::Instant::now());
     operator.send(&request);
     while !steps[step..].iter().any(|step| read().contains(step)) {
-        assert!(began.elapsed() < AGREE, "{}", standbys::logs(cluster));
+        assert!(began.elapsed() < EVENTUALLY, "{}", standbys::logs(cluster));
         if operator.try_read(std::time::Duration::from_micros(200)).is_some_and(|it| it != ok()) {
             operator.send(&request);
         }
