@@ -16,7 +16,7 @@ use crate::tools::failed;
 use crate::util::{Conn, Server, Value, request, wait_for, wait_within};
 use std::time::{Duration, Instant};
 
-/// Maximum time for the cluster to notice a failure, on a busy machine.
+/// Maximum time to notice a failure, on a busy machine. It is less than the timeouts of [`Server::coordinator`].
 const NOTICE: Duration = Duration::from_secs(5);
 /// Maximum time for an immediate reply on a busy machine. It is less than the timeouts of [`Server::coordinator`].
 const AT_ONCE: Duration = Duration::from_secs(3);

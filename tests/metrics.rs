@@ -291,7 +291,7 @@ fn a_long_script_holds_up_no_health_check() {
 #[test]
 fn a_pause_of_clients_is_none_of_the_health_check() {
     let [_node, coordinator] = pair();
-    coordinator.conn().cmd("CLIENT PAUSE 60000");
+    coordinator.conn().cmd("CLIENT PAUSE 600000");
     assert_eq!(get(&addrs(&coordinator)[0], "/healthz").body, "ok\n");
 }
 

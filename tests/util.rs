@@ -372,6 +372,16 @@ impl Server {
         self.stderr()
     }
 
+    /// Waits until a line with all these words is logged.
+    #[track_caller]
+    pub fn wait_logged(&self, words: &[&str]) {
+        wait_ok(|| {
+            let log = self.stderr();
+            let is_logged = log.lines().any(|line| words.iter().all(|word| line.contains(word)));
+            is_logged.then_some(()).ok_or_else(|| format!("no line with {words:?} in:\n{log}"))
+        });
+    }
+
     /// Returns its log so far.
     pub fn stderr(&self) -> String {
         String::from_utf8_lossy(&self.logged.lock().unwrap()).into_owned()
@@ -417,5 +427,18 @@ pub fn wait_within(what: &str, limit: Duration, mut holds: impl FnMut() -> bool)
     while !holds() {
         assert!(Instant::now() < deadline, "waited {limit:?} in vain for: {what}");
         std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// Repeats an attempt every 20 ms until it succeeds. Panics with its last error after [`EVENTUALLY`].
+#[track_caller]
+pub fn wait_ok<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + EVENTUALLY;
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(why) => assert!(Instant::now() < deadline, "after {EVENTUALLY:?}: {why}"),
+        }
+        std::thread::sleep(Duration::from_millis(20));
     }
 }

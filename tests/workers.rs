@@ -273,7 +273,7 @@ fn blocked(conn: &mut Conn, count: usize) {
 fn a_server_stops_at_once_during_a_pause() {
     let mut server = Server::node(&[]);
     let (mut conn, mut held) = (server.conn(), server.conn());
-    assert_eq!(conn.cmd("CLIENT PAUSE 60000 WRITE"), Value::Simple("OK".to_owned()));
+    assert_eq!(conn.cmd("CLIENT PAUSE 600000 WRITE"), Value::Simple("OK".to_owned()));
     held.send("SET a 1");
     blocked(&mut conn, 1);
     let began = std::time::Instant::now();

@@ -3,7 +3,7 @@
 
 use super::harness::{Home, wait_settled};
 use super::partition::{NOBODY, Side, enter, networks};
-use crate::util::{Conn, EVENTUALLY, Server, Value, ok};
+use crate::util::{Conn, EVENTUALLY, Server, Value, ok, wait_for};
 use std::time::{Duration, Instant};
 
 /// Three times the promise for a cache, for a busy machine. Keep-alive probes alone would take 10 s.
@@ -87,10 +87,7 @@ fn a_cache_is_invalidated_if_its_link_was_opened_during_a_long_script() {
             let (mut script, mut other) = (pair.node.conn(), pair.node.conn());
             assert_eq!(other.cmd("CONFIG SET busy-reply-threshold 20"), ok());
             script.send("EVAL \"while true do end\" 0");
-            let began = Instant::now();
-            while !is_busy(other.cmd("GET key")) {
-                assert!(began.elapsed() < EVENTUALLY, "the script does not run");
-            }
+            wait_for("the script runs", || is_busy(other.cmd("GET key")));
             assert_eq!(cache.cmd("CLIENT TRACKING ON"), ok());
             assert!(is_busy(cache.cmd("GET key")));
             assert_eq!(other.cmd("SCRIPT KILL"), ok());

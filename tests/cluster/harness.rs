@@ -242,15 +242,7 @@ impl Member {
     /// Waits until a line with all these words is logged.
     #[track_caller]
     pub fn wait_logged(&self, words: &[&str]) {
-        let deadline = Instant::now() + EVENTUALLY;
-        loop {
-            let logged = self.server.stderr();
-            if logged.lines().any(|line| words.iter().all(|word| line.contains(word))) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "no line with {words:?} in:\n{logged}");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        self.server.wait_logged(words);
     }
 }
 

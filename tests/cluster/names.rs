@@ -3,10 +3,9 @@
 
 use super::group::voters_in;
 use super::harness::{Home, cluster_status, overview, wait_settled};
-use crate::util::{EVENTUALLY, Server, Value, free_port, larder_of, ok, wait_for};
+use crate::util::{Server, Value, free_port, larder_of, ok, wait_for, wait_ok};
 use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
 
 const KEYS: i64 = 100;
 /// A lookup that takes longer than any test.
@@ -75,10 +74,10 @@ impl Site {
 
 #[track_caller]
 fn wait_logged(server: &Server, text: &str, times: usize) {
-    let began = Instant::now();
-    wait_for(text, || {
-        assert!(began.elapsed() < EVENTUALLY, "not {times} times {text:?}:\n{}", server.stderr());
-        server.stderr().matches(text).count() >= times
+    wait_ok(|| {
+        let log = server.stderr();
+        let is_logged = log.matches(text).count() >= times;
+        is_logged.then_some(()).ok_or_else(|| format!("not {times} times {text:?}:\n{log}"))
     });
 }
 

@@ -19,8 +19,7 @@ mod transactions;
 mod waiting;
 
 use super::harness::{Cluster, overview};
-use crate::util::{Conn, EVENTUALLY};
-use std::time::{Duration, Instant};
+use crate::util::{Conn, wait_ok};
 
 /// Starts nodes, then as many standbys, and waits until these are in sync.
 pub fn start(nodes: usize) -> Cluster {
@@ -85,14 +84,10 @@ fn is_known(cluster: &Cluster, (owner, standby): (usize, usize)) -> bool {
 
 #[track_caller]
 fn wait_pairs<T>(cluster: &Cluster, find: impl Fn(Vec<(usize, usize)>) -> Option<T>) -> T {
-    let deadline = Instant::now() + EVENTUALLY;
-    loop {
-        if let Some(found) = find(pairs(cluster)) {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "in sync: {:?}\n{}", pairs(cluster), logs(cluster));
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_ok(|| {
+        let pairs = pairs(cluster);
+        find(pairs.clone()).ok_or_else(|| format!("in sync: {pairs:?}\n{}", logs(cluster)))
+    })
 }
 
 /// Returns the logs of all members.

@@ -2,13 +2,12 @@
 //! reason.
 
 use super::harness::{Cluster, Home, cluster_status};
-use crate::util::EVENTUALLY;
+use crate::util::{EVENTUALLY, wait_ok};
 use hmac::{Hmac, KeyInit, Mac};
 use larder::membership::ClusterKey;
 use sha2::{Digest, Sha256};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::time::{Duration, Instant};
 
 /// Size of a hello message without its optional part.
 const HELLO_BYTES: usize = 64;
@@ -93,15 +92,11 @@ impl Stranger {
 /// Waits until `larder cluster status` contains this text.
 #[track_caller]
 fn wait_shown(addr: &str, words: &str) {
-    let deadline = Instant::now() + EVENTUALLY;
-    loop {
+    let page = wait_ok(|| {
         let (_, page) = cluster_status(addr);
-        if page.contains(words) {
-            return assert!(!page.contains("another cluster key"), "{page}");
-        }
-        assert!(Instant::now() < deadline, "no {words:?} in {page}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        if page.contains(words) { Ok(page) } else { Err(format!("no {words:?} in {page}")) }
+    });
+    assert!(!page.contains("another cluster key"), "{page}");
 }
 
 #[test]

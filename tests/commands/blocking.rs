@@ -19,11 +19,9 @@ fn begin_in(cx: &mut Cx, db: u8, line: &str) -> Conn {
     let id = conn.cmd("CLIENT ID").int();
     conn.send(&cx.key(line));
     // A coordinator blocks its clients in another way, but shows the same flag.
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=b") {
-        assert!(Instant::now() < deadline, "{line} does not wait");
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    wait_for(&format!("{line} waits"), || {
+        cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=b")
+    });
     conn
 }
 

@@ -315,7 +315,7 @@ fn waits(cx: &mut Cx, count: usize) {
 
 /// After a pause, the requests of a client that has disconnected are not executed.
 fn leave_during_a_pause(cx: &mut Cx) {
-    cx.ok("CLIENT PAUSE 60000 WRITE");
+    cx.ok("CLIENT PAUSE 600000 WRITE");
     for _ in 0..3 {
         let mut conn = cx.connect();
         conn.send(&cx.key("INCR {t}n"));
@@ -338,7 +338,7 @@ fn leave_during_a_pause(cx: &mut Cx) {
 /// Requests wait until the pause ends, also if it is ended early.
 fn pause(cx: &mut Cx) {
     cx.get("SET {t}a 1");
-    cx.ok("CLIENT PAUSE 60000 WRITE");
+    cx.ok("CLIENT PAUSE 600000 WRITE");
     let mut others: Vec<_> = (0..4).map(|_| cx.connect()).collect();
     let writes = ["SET {t}a 2", "PFCOUNT {t}none", "PUBLISH {t}news x"];
     for (conn, line) in others.iter_mut().zip(writes) {

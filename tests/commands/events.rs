@@ -1,8 +1,8 @@
 //! Cases of keyspace notifications: the events of each command, in order.
 
 use super::{Cx, Role, Value, cases, oracle};
-use crate::util::Conn;
-use std::time::{Duration, Instant};
+use crate::util::{Conn, wait_for};
+use std::time::Duration;
 
 cases!(run_private: classes, strings, lists, sets, sorted_sets, hashes, streams, keys, collections_that_expire, expired_and_evicted, channels, transactions, scripts);
 
@@ -171,14 +171,11 @@ fn lists(cx: &mut Cx) {
     let mut conn = listen(cx, "EAn");
     let mut waiting = cx.connect();
     let id = waiting.cmd("CLIENT ID").int();
-    waiting.send(&cx.key("BLPOP {t}queue 10"));
-    let deadline = Instant::now() + Duration::from_secs(10);
+    waiting.send(&cx.key("BLPOP {t}queue 0"));
     let waits = |list: String| {
         list.lines().any(|l| l.contains(&format!("id={id} ")) && l.contains("flags=b"))
     };
-    while !waits(cx.get("CLIENT LIST").text()) {
-        assert!(Instant::now() < deadline, "it does not wait");
-    }
+    wait_for("it waits", || waits(cx.get("CLIENT LIST").text()));
     std::thread::sleep(Duration::from_millis(50));
     if cx.role != Role::Coordinator {
         let want = ["new queue", "rpush queue", "lpop queue", "del queue"];

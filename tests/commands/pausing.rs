@@ -9,7 +9,7 @@ const TICKS: Duration = Duration::from_millis(300);
 /// Executes commands, and pauses writes in the same transaction.
 fn pause_after(conn: &mut Conn, lines: &[&str]) {
     assert_eq!(conn.cmd("MULTI"), ok());
-    for line in lines.iter().chain(&["CLIENT PAUSE 60000 WRITE"]) {
+    for line in lines.iter().chain(&["CLIENT PAUSE 600000 WRITE"]) {
         assert_eq!(conn.cmd(line).text(), "QUEUED", "{line}");
     }
     assert_eq!(conn.cmd("EXEC").items().last(), Some(&ok()));
@@ -60,7 +60,7 @@ fn no_key_is_evicted_during_a_pause() {
     for number in 0..20 {
         assert_eq!(conn.cmd(&format!("SETRANGE key{number} 1000000 x")), Value::Int(1_000_001));
     }
-    assert_eq!(conn.cmd("CLIENT PAUSE 60000 WRITE"), ok());
+    assert_eq!(conn.cmd("CLIENT PAUSE 600000 WRITE"), ok());
     assert_eq!(conn.cmd("CONFIG SET maxmemory 10mb"), ok());
     // Transactions evict before they begin.
     for line in ["MULTI", "STRLEN key0", "EXEC"] {

@@ -2,7 +2,7 @@
 
 use super::{Cx, Role, SYNTAX, Value, array, bulk, cases, oracle, simple};
 use crate::util::{Conn, EVENTUALLY, introduce, request, wait_for};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, patterns, shard_channels,
     several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers,
@@ -228,10 +228,7 @@ fn listings(cx: &mut Cx) {
     cx.check(line.contains(" sub=2 psub=0 ssub=0 "), "CLIENT LIST", &line);
     cx.check(line.contains("flags=P"), "CLIENT LIST", &line);
     drop(subscribers);
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while cx.get("PUBSUB CHANNELS") != array([]) {
-        assert!(Instant::now() < deadline, "who has left has subscribed still");
-    }
+    wait_for("the subscriptions end", || cx.get("PUBSUB CHANNELS") == array([]));
     for name in ["CHANNELS", "SHARDCHANNELS"] {
         let text = "ERR unknown subcommand or wrong number of arguments for";
         let want = format!("{text} '{name}'. Try PUBSUB HELP.");
@@ -314,13 +311,12 @@ fn clients_that_leave(cx: &mut Cx) {
         drop(subscribe(cx, "subscribe", &["news"]));
     }
     let mut conn = subscribe(cx, "subscribe", &["news"]);
-    let deadline = Instant::now() + Duration::from_secs(10);
     let mut count = 0;
-    while cx.get("PUBLISH news x") != Value::Int(1) {
+    wait_for("only the last subscriber counts", || {
         count += 1;
-        assert!(Instant::now() < deadline, "who has left is counted still");
-    }
-    for _ in 0..=count {
+        cx.get("PUBLISH news x") == Value::Int(1)
+    });
+    for _ in 0..count {
         told(cx, &mut conn, "message", &[bulk("news"), bulk("x")]);
     }
 }

@@ -3,8 +3,6 @@
 use crate::util::{Conn, Server, Value, introduce, ok, request, wait_for};
 use std::time::Duration;
 
-const NOTICE: Duration = Duration::from_secs(10);
-
 /// Previously, a thawed node executed the requests left in its sockets, in an arbitrary order.
 #[test]
 fn a_thawed_node_does_not_execute_what_was_given_up() {
@@ -72,12 +70,12 @@ fn links_are_closed_by_newer_ones_and_with_their_lease() {
         let heard = control.cmd(&format!("LARDER ALIVE me 0 {patience}")).int();
         assert!(control.cmd(&format!("LARDER ALIVE me {heard} {patience}")).int() >= heard);
     };
-    lease(60_000);
+    lease(600_000);
     assert_eq!(first.cmd("LARDER LINK me link 1"), ok());
     assert_eq!(first.cmd("SET key 1"), ok());
     let mut second = connect();
     assert_eq!(second.cmd("LARDER LINK me link 2"), ok());
-    assert_eq!(first.try_read(NOTICE), None, "it is closed");
+    assert!(first.closed());
     assert_eq!(second.cmd("SET key 2"), ok());
     let older = connect().cmd("LARDER LINK me link 1");
     assert_eq!(older, Value::Error("ERR a newer connection of this link is open".into()));
@@ -90,12 +88,12 @@ fn links_are_closed_by_newer_ones_and_with_their_lease() {
     assert_eq!(link.cmd("SET other 1"), ok());
     std::thread::sleep(Duration::from_millis(4100));
     link.send("SET other 2");
-    assert_eq!(link.try_read(NOTICE), None, "it is closed");
+    assert!(link.closed());
     assert_eq!(second.cmd("GET other").text(), "1");
     assert_eq!(control.cmd("LARDER UNLINK me unknown"), ok());
     assert_eq!(second.cmd("SET key 3"), ok());
     assert_eq!(control.cmd("LARDER UNLINK me link"), ok());
-    assert_eq!(second.try_read(NOTICE), None, "it is closed");
+    assert!(second.closed());
 }
 
 /// Previously, such a link counted as busy forever, and no coordinator got a new lease.

@@ -55,15 +55,6 @@ fn save(server: &Server, count: usize) {
     assert_eq!(server.conn().cmd("SAVE"), ok());
 }
 
-#[track_caller]
-fn wait_logged(server: &Server, text: &str) {
-    let began = std::time::Instant::now();
-    while !server.stderr().contains(text) {
-        assert!(began.elapsed() < EVENTUALLY, "the log lacks \"{text}\":\n{}", server.stderr());
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// Returns the number of keys that a lone server starts with, or its last words.
 fn try_start(site: &Site, flags: &str) -> Result<i64, String> {
     let line = format!("server --bind @1 --port {PORT} {flags}");
@@ -150,7 +141,7 @@ fn an_archive_that_is_unpacked_over_the_directory_wins() {
         copy(&site.path("archive"), &site.path("data"));
         let server = site.alone(&flags);
         assert_eq!(keys(&server), 500, "{flags}");
-        wait_logged(&server, "put back");
+        server.wait_logged(&["put back"]);
         store(&mut server.conn(), 600);
         stop(server);
         assert_eq!(keys(&site.alone(&flags)), 600, "{flags}");
@@ -237,7 +228,7 @@ fn rejoin(flags: &str, groups: &[&str]) {
             site.wait_even(&[1, 2, 3]);
             assert_stored(&mut servers[0].conn(), 500);
             if names.starts_with("node-1") && is_noticed {
-                wait_logged(&servers[0], "set aside");
+                servers[0].wait_logged(&["set aside"]);
             }
         }
     }
@@ -281,7 +272,7 @@ fn the_slots_of_a_cluster_wait_if_their_only_copy_is_damaged() {
     Fault::Cut.apply(&log, &log);
     for _ in 0..2 {
         let mut third = start(3).0;
-        wait_logged(&third, "damaged.log is damaged");
+        third.wait_logged(&["damaged.log is damaged"]);
         site.wait_status(3, |status| status["warnings"].to_string().contains("slots_wait"));
         third.signal("TERM");
         third.wait_exit();

@@ -43,7 +43,7 @@ fn requests_do_not_wait_for_a_majority_that_is_gone() {
     servers[1].kill();
     servers[2].freeze();
     wait_service(&site, 1, false);
-    wait_for("the end of old connections", || idle.closed());
+    assert!(idle.closed());
     let master = ask(&site, 1, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
     assert!(master.text().starts_with("MASTERDOWN"), "{master:?}");
     let (mut conn, began) = (servers[0].conn(), Instant::now());

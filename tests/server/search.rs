@@ -163,6 +163,7 @@ fn a_slow_query_does_not_hold_up_a_stop() {
     conn.send(&slow_search(60_000));
     assert_eq!(conn.try_read(Duration::from_secs(1)), None);
     server.signal("TERM");
+    // The query would end by itself after a minute, the longest timeout.
     assert!(server.wait_exit_within(Duration::from_secs(20)).success());
 }
 

@@ -1,7 +1,7 @@
 //! Clients that take fill leases (LEASEGET), or wait for them.
 
-use super::{Conn, EVENTUALLY, Server, Value, wait_for};
-use std::time::{Duration, Instant};
+use super::{Conn, Server, Value, wait_for, wait_ok};
+use std::time::Duration;
 
 /// Returns the reply to a hit.
 pub fn hit(value: &str) -> Value {
@@ -49,7 +49,6 @@ pub fn wait_blocked(servers: &[&Server], count: usize) {
             .parse()
             .unwrap()
     };
-    let deadline = Instant::now() + EVENTUALLY;
     let state = |server: &&Server| {
         format!(
             "{} blocked\n{}{}",
@@ -58,14 +57,12 @@ pub fn wait_blocked(servers: &[&Server], count: usize) {
             server.stderr()
         )
     };
-    while servers.iter().map(blocked).sum::<usize>() != count {
-        assert!(
-            Instant::now() < deadline,
-            "not {count}:\n{}",
-            servers.iter().map(state).collect::<String>()
-        );
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_ok(|| {
+        if servers.iter().map(blocked).sum::<usize>() == count {
+            return Ok(());
+        }
+        Err(format!("not {count}:\n{}", servers.iter().map(state).collect::<String>()))
+    });
 }
 
 /// Connects the only blocked clients of a server.

@@ -1,10 +1,9 @@
 //! A real Prometheus that scrapes servers of a test.
 
 use super::http::get;
-use super::{EVENTUALLY, Server, free_addr, wait_for};
+use super::{Server, free_addr, wait_for, wait_ok};
 use serde_json::Value as Json;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 pub struct Prometheus {
     pub process: Server,
@@ -51,15 +50,13 @@ impl Prometheus {
     /// Waits until an expression has just this value.
     #[track_caller]
     pub fn wait_value(&self, expression: &str, expected: usize) {
-        let began = Instant::now();
-        loop {
+        wait_ok(|| {
             let values = self.query(expression);
-            if values == [expected.to_string()] {
-                return;
-            }
-            assert!(began.elapsed() < EVENTUALLY, "{expression} is {values:?}, not {expected}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            let has_it = values == [expected.to_string()];
+            has_it
+                .then_some(())
+                .ok_or_else(|| format!("{expression} is {values:?}, not {expected}"))
+        });
     }
 }
 
