@@ -28,7 +28,10 @@ mod zones;
 use crate::cluster::disks::SLOW_DISK;
 use crate::cluster::partition::{Side, enter, ip, three_machines};
 use crate::tools::{Output, run_within};
-use crate::util::{Conn, EVENTUALLY, Server, Value, free_port, larder_of, ok, wait_for};
+use crate::util::{
+    Conn, EVENTUALLY, Server, Settled, Value, ask_overview, free_port, larder_of, ok, wait_for,
+    wait_ok,
+};
 use serde_json::Value as Json;
 use std::fs;
 use std::path::PathBuf;
@@ -157,7 +160,7 @@ impl Site {
         all
     }
 
-    /// Waits until just these machines are listed, each with a coordinator, an owner and a standby in sync.
+    /// Waits until the cluster has settled with just these machines, each with a coordinator, an owner and a standby.
     #[track_caller]
     fn wait_even(&self, numbers: &[usize]) {
         self.wait_even_with(numbers, 1);
@@ -165,29 +168,30 @@ impl Site {
 
     #[track_caller]
     fn wait_even_with(&self, numbers: &[usize], standbys: usize) {
-        let hosts: Vec<_> =
-            numbers.iter().map(|&it| format!("{} up 1 1 {standbys}", self.addr(it))).collect();
-        for &number in numbers {
-            self.wait_status(number, |status| machines(status) == hosts && is_calm(status));
-        }
-        if numbers.len() >= 3 {
-            self.wait_status(numbers[0], |status| {
-                let voters = status["status"]["group"]["voters"].as_array().into_iter().flatten();
-                voters.filter(|it| it["is_voter"] == true).count() >= 3
-            });
-        }
+        let row = |&number: &usize| format!("{} up 1 1 {standbys}", self.addr(number));
+        self.wait_listed(numbers, standbys, &Vec::from_iter(numbers.iter().map(row)));
     }
 
+    /// Waits until the cluster has settled at these machines, which list these rows and warn of nothing. Each has one
+    /// owner, and this number of standbys.
+    #[track_caller]
+    fn wait_listed(&self, numbers: &[usize], standbys: usize, rows: &[String]) {
+        let settled = Settled::machines(numbers.len()).with_standbys(numbers.len() * standbys);
+        let addresses = Vec::from_iter(numbers.iter().map(|&number| self.addr(number)));
+        wait_ok(|| {
+            let all = settled.check(&addresses)?;
+            let odd = all.iter().find(|status| machines(status) != rows || has_warnings(status));
+            odd.map_or(Ok(()), |status| Err(format!("not {rows:?}, or with warnings: {status:#}")))
+        });
+    }
+
+    /// Waits until the status at a machine meets a condition.
     #[track_caller]
     fn wait_status(&self, number: usize, holds: impl Fn(&Json) -> bool) {
-        let (line, began) =
-            (format!("cluster status {}", self.addr(number)), std::time::Instant::now());
-        while !serde_json::from_str(&self.run(&format!("{line} --json")).out)
-            .is_ok_and(|it| holds(&it))
-        {
-            assert!(began.elapsed() < EVENTUALLY, "{}", self.run(&line).out);
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        wait_ok(|| {
+            let status = ask_overview(&self.addr(number))?;
+            holds(&status).then_some(()).ok_or_else(|| format!("{status:#}"))
+        });
     }
 }
 
@@ -197,12 +201,8 @@ fn machines(status: &Json) -> Vec<String> {
     status["machines"].as_array().into_iter().flatten().map(row).collect()
 }
 
-/// Returns whether all standbys are in sync, no slot is to move, and nothing is warned of.
-fn is_calm(status: &Json) -> bool {
-    let mut pairs = status["standbys"]["pairs"].as_array().into_iter().flatten();
-    pairs.all(|pair| pair["state"] == "in-sync")
-        && status["warnings"].as_array().is_none_or(Vec::is_empty)
-        && status["status"]["planned"] == 0
+fn has_warnings(status: &Json) -> bool {
+    status["warnings"].as_array().is_some_and(|warnings| !warnings.is_empty())
 }
 
 /// Returns the server's log without the warnings of a slow disk, which depend on what else the test machine writes.

@@ -13,6 +13,7 @@ mod keys;
 mod login;
 mod ports;
 pub mod prometheus;
+mod settled;
 pub mod terminal;
 mod value;
 
@@ -21,6 +22,7 @@ pub use conn::{Conn, request};
 pub use keys::keys;
 pub use login::{introduce, prove};
 pub use ports::{free_addr, free_port, free_ports};
+pub use settled::{Settled, ask_overview};
 pub use value::{NOISE, Value, noise, ok};
 
 use std::io::{BufRead, BufReader, Read};

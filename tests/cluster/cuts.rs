@@ -6,14 +6,13 @@
 //! nodes also lose their directory, or leave and join again. Duration and seed are set as in `faults`:
 //! `LARDER_HISTORY_SECONDS=600 LARDER_HISTORY_SEED=7 tests/run cluster::cuts`.
 
-use super::group::voters_in;
-use super::harness::{Home, overview, wait_settled};
+use super::harness::Home;
 use super::history::{Loss, Time, now};
 use super::load::{KEYS, Load, Target, seed_and_seconds};
 use super::losses::{Losses, TIMEOUT_MS, unserved};
 use super::partition::{NOBODY, Side, enter, networks};
 use crate::tools::run as run_command;
-use crate::util::{EVENTUALLY, Server, wait_for};
+use crate::util::{Server, Settled};
 use std::fs::File;
 use std::sync::{Arc, Mutex};
 use std::thread::{scope, sleep};
@@ -123,15 +122,11 @@ impl Cuts {
         those.map(|one| one.server.addr.clone()).collect()
     }
 
-    /// Waits until every coordinator, queried from its own side, reports that all slots are served.
+    /// Waits until the cluster has settled at every coordinator, which is asked from its own side.
     pub fn wait_settled(&self) {
+        let settled = Settled::owners(3).with_coordinators(self.join.len());
         for coordinator in self.members.iter().filter(|one| one.role == "coordinator") {
-            let server = &coordinator.server;
-            self.at(coordinator.side, || wait_settled(server, 3));
-            if self.is_group {
-                let voters = || voters_in(&overview(&mut server.conn())).len();
-                self.at(coordinator.side, || wait_for("three vote", || voters() == 3));
-            }
+            self.at(coordinator.side, || settled.wait([&coordinator.server]));
         }
     }
 
@@ -297,7 +292,7 @@ impl Cuts {
         }
         let healed = Instant::now();
         self.wait_settled();
-        println!("settled after {:?}, at most {EVENTUALLY:?}", healed.elapsed());
+        println!("settled after {:?}", healed.elapsed());
     }
 
     /// Returns what the faults explain.

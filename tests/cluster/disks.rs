@@ -5,7 +5,7 @@ use super::harness::{Cluster, Home, cluster_command};
 use super::load::{Load, Target};
 use super::losses::Losses;
 use super::standbys::{add_standby, wait_in_sync};
-use crate::util::wait_for;
+use crate::util::{Settled, wait_for};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -27,7 +27,6 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     assert!(cluster.home.use_small_disks(), "mounts are not permitted");
     cluster.coordinators.push(cluster.home.coordinator(&[&join], &[]));
     cluster.wait_settled(2);
-    wait_voters(&cluster, 3, None);
     let addr = cluster.coordinators[2].server.addr.clone();
     cluster_command(&["voters", "promote", &addr, &addr]);
     assert_eq!(wait_voters(&cluster, 3, None), 2);
@@ -50,7 +49,8 @@ fn a_leader_with_a_full_disk_costs_no_write() {
         leader.stderr().contains("No space left")
     });
     cluster.coordinators[2].wait_logged(&["ERROR", "cannot use its log", "No space left"]);
-    cluster.wait_settled(3);
+    Settled { voters: 2, ..Settled::owners(3) }
+        .wait(cluster.coordinators.iter().map(|one| &one.server));
     assert_ne!(wait_voters(&cluster, 2, Some(2)), 2);
 
     std::fs::remove_file(filler).unwrap();

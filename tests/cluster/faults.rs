@@ -7,11 +7,11 @@
 //! faults. What the clients do between them depends on the machine, too.
 
 use super::group::{knows_voters, wait_voters};
-use super::harness::{Cluster, Home, Member, wait_settled_for};
+use super::harness::{Cluster, Home, Member};
 use super::history::{Loss, now};
 use super::load::{KEYS, List, Load, Target, seed_and_seconds};
 use super::losses::{Losses, TIMEOUT_MS, unserved};
-use crate::util::EVENTUALLY;
+use crate::util::Settled;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -77,9 +77,7 @@ impl Faults {
         let mut cluster = Cluster::start_in(home, 3, coordinators - 1);
         cluster.wait_for_silent_nodes(TIMEOUT_MS);
         let is_group = coordinators >= VOTERS;
-        if is_group {
-            wait_voters(&cluster, VOTERS, None);
-        }
+
         let well = |member| Patient { member, repair: None };
         let nodes: Vec<Patient> = cluster.nodes.drain(..).map(well).collect();
         let coordinators: Vec<Patient> = cluster.coordinators.drain(..).map(well).collect();
@@ -328,12 +326,10 @@ impl Faults {
     }
 
     pub fn wait_settled(&self) {
-        let nodes = self.nodes.len();
-        let settled = Instant::now();
-        for coordinator in &self.coordinators {
-            wait_settled_for(&coordinator.member.server, nodes, EVENTUALLY);
-        }
-        println!("settled after {:?}, at most {EVENTUALLY:?}", settled.elapsed());
+        let began = Instant::now();
+        let settled = Settled::owners(self.nodes.len()).with_coordinators(self.coordinators.len());
+        settled.wait(self.coordinators.iter().map(|one| &one.member.server));
+        println!("settled after {:?}", began.elapsed());
     }
 
     /// Returns what the faults explain.

@@ -1,6 +1,5 @@
 //! Coordinators with the same `--join` found one cluster, and never a second one.
 
-use super::group::wait_voters;
 use super::harness::{Cluster, Home, Member, cluster_status};
 use super::metadata::ask;
 use super::screens::{METRICS, page, wait_code};
@@ -28,7 +27,6 @@ fn start(flags: &[&str]) -> Cluster {
     let coordinators = (0..3).map(|at| home.coordinator_at(join[at], &join, flags[at])).collect();
     let cluster = Cluster { coordinators, nodes, home };
     cluster.wait_settled(3);
-    wait_voters(&cluster, 3, None);
     cluster.store_small_keys(KEYS);
     cluster
 }
@@ -65,7 +63,6 @@ fn nothing_is_founded_before_all_agree() {
     let third = home.coordinator_at(join[2], &[join[2], join[1], join[0]], &[]);
     let cluster = Cluster { coordinators: vec![first, second, third], nodes: vec![node], home };
     cluster.wait_settled(1);
-    wait_voters(&cluster, 3, None);
 }
 
 #[test]
@@ -77,7 +74,6 @@ fn a_founder_with_a_new_disk_waits_for_the_others() {
         assert_eq!(page(cluster.authority(), "/healthz").status, 503);
     });
     cluster.wait_settled(3);
-    wait_voters(&cluster, 3, None);
     cluster.assert_small_keys(KEYS);
 }
 

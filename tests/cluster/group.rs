@@ -184,7 +184,6 @@ fn killing_the_leader_costs_no_key() {
     cluster.nodes.push(cluster.home.node(&[&join], &[]));
     cluster.coordinators[next].wait_settled(4);
     cluster.coordinators[leader].restart();
-    wait_voters(&cluster, 3, None);
     cluster.wait_settled(4);
 }
 
@@ -214,7 +213,6 @@ fn freezing_the_leader_costs_no_key() {
     wait_for_leader(&cluster, leader);
     std::thread::sleep(Duration::from_secs(4));
     cluster.coordinators[leader].server.thaw();
-    wait_voters(&cluster, 3, None);
     cluster.wait_settled(3);
     let gap = watch.stop();
     println!("not served for {gap:?} at most");
@@ -434,7 +432,6 @@ fn addresses_of_voters_are_whole_in_a_pipe() {
 #[test]
 fn no_key_is_lost_while_the_whole_group_is_away() {
     let mut cluster = Cluster::start_with(2, 2);
-    wait_voters(&cluster, 3, None);
     let keys = cluster.owned_keys("key", 20);
     cluster.coordinators.iter_mut().for_each(|coordinator| coordinator.server.kill());
     let mut direct = cluster.nodes[0].server.conn();

@@ -1,16 +1,12 @@
 //! Starts members of a cluster, each a process with its own directory, and waits until they agree on a state.
 
-use crate::util::{Conn, EVENTUALLY, Server, Value, free_addr, larder, larder_of, wait_for};
+use crate::util::{Conn, Server, Settled, Value, free_addr, larder, larder_of, wait_for};
 use serde_json::Value as Json;
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
 use tempfile::TempDir;
-
-/// Number of slots.
-const SLOTS: u64 = 16384;
 
 /// What the members of a cluster share: the key, and a place for their directories.
 pub struct Home {
@@ -267,18 +263,9 @@ pub fn shares(overview: &Json) -> Vec<(String, u64)> {
     nodes.iter().map(share).collect()
 }
 
-/// Returns whether this number of nodes own equal shares of all slots, all of them are up, and no change is in
-/// progress.
-pub fn is_settled(overview: &Json, nodes: usize) -> bool {
-    let shares = shares(overview);
-    let slots: Vec<u64> = shares.iter().map(|(_, slots)| *slots).collect();
-    let status = &overview["status"];
-    let is_quiet = ["releasing", "unowned", "joining"].iter().all(|name| status[name] == 0);
-    slots.len() == nodes
-        && slots.iter().sum::<u64>() == SLOTS
-        && slots.iter().max().unwrap() - slots.iter().min().unwrap() <= 1
-        && overview["down"].as_array().unwrap().is_empty()
-        && is_quiet
+/// Returns whether a coordinator's overview shows a settled cluster of this number of owners.
+pub fn is_settled(overview: &Json, owners: usize) -> bool {
+    Settled::owners(owners).flaw(overview).is_none()
 }
 
 /// A cluster of nodes and one coordinator, the authority. Others may join.
@@ -290,7 +277,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster, and waits until all slots are served.
+    /// Starts a cluster, and waits until it has settled.
     pub fn start(nodes: usize) -> Cluster {
         Cluster::start_with(nodes, 0)
     }
@@ -337,12 +324,19 @@ impl Cluster {
         self.nodes.push(self.home.node(&[&join], &[]));
     }
 
-    /// Waits until this number of nodes share all slots, and every coordinator serves them.
+    /// Waits until the cluster has settled with this number of owners, at every coordinator.
     #[track_caller]
-    pub fn wait_settled(&self, nodes: usize) {
-        for coordinator in &self.coordinators {
-            coordinator.wait_settled(nodes);
-        }
+    pub fn wait_settled(&self, owners: usize) {
+        let settled = Settled::owners(owners).with_coordinators(self.coordinators.len());
+        settled.wait(self.coordinators.iter().map(|member| &member.server));
+    }
+
+    /// Also waits until this number of standbys are in sync, and every node knows it. All nodes must run.
+    #[track_caller]
+    pub fn wait_settled_with_standbys(&self, owners: usize, standbys: usize) {
+        let settled = Settled::owners(owners).with_coordinators(self.coordinators.len());
+        let members = self.coordinators.iter().chain(&self.nodes);
+        settled.with_standbys(standbys).wait(members.map(|member| &member.server));
     }
 
     /// Stores the keys `small:0`, `small:1` and so on, each with its number as value.
@@ -390,37 +384,17 @@ impl Cluster {
 }
 
 impl Member {
-    /// Waits until this coordinator reports that this number of nodes share all slots, and serves them.
+    /// Waits until the cluster has settled with this number of owners, at this coordinator.
     #[track_caller]
-    pub fn wait_settled(&self, nodes: usize) {
-        wait_settled(&self.server, nodes);
+    pub fn wait_settled(&self, owners: usize) {
+        wait_settled(&self.server, owners);
     }
 }
 
 /// Does the same for any server.
 #[track_caller]
-pub fn wait_settled(coordinator: &Server, nodes: usize) {
-    wait_settled_for(coordinator, nodes, EVENTUALLY);
-}
-
-/// Does the same with another time limit.
-#[track_caller]
-pub fn wait_settled_for(coordinator: &Server, nodes: usize, limit: Duration) {
-    let mut conn = coordinator.conn();
-    let mut last = overview(&mut conn);
-    let deadline = Instant::now() + limit;
-    // Keys of all nodes: they are only served if each node has a lease.
-    let probe: Vec<String> = (0..200).map(|number| format!("probe:{number}")).collect();
-    let probe = format!("MGET {}", probe.join(" "));
-    while !is_settled(&last, nodes) || !matches!(conn.cmd(&probe), Value::Array(_)) {
-        assert!(
-            Instant::now() < deadline,
-            "{nodes} nodes do not settle: {last:#}\n{}",
-            coordinator.stderr()
-        );
-        std::thread::sleep(Duration::from_millis(10));
-        last = overview(&mut conn);
-    }
+pub fn wait_settled(coordinator: &Server, owners: usize) {
+    Settled::owners(owners).wait([coordinator]);
 }
 
 /// Runs `larder cluster status addr`. Returns its exit code and its output.

@@ -4,14 +4,12 @@
 
 mod workloads;
 
-use super::harness::{Home, Member, cluster_command, wait_settled_for};
+use super::harness::{Home, Member, cluster_command};
 use crate::util::{Conn, Server, Value, request};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use workloads::{Kind, Workload};
 
-/// Maximum time for a move, on a busy machine.
-const MOVE: Duration = Duration::from_secs(120);
 const NODE: [&str; 4] = ["--maxmemory", "2gb", "--maxmemory-policy", "noeviction"];
 
 fn is_full_size() -> bool {
@@ -129,7 +127,7 @@ fn leave_and_join(kind: Kind, full: (usize, usize), pause: Duration) {
     let coordinator = home.coordinator(&[], &[]);
     let join = |nodes| {
         let node = home.node(&[&coordinator.control], &NODE);
-        wait_settled_for(&coordinator.server, nodes, MOVE);
+        coordinator.wait_settled(nodes);
         node
     };
     let (stays, mut leaves, lone) = (join(1), join(2), Server::node(&NODE));
@@ -146,7 +144,7 @@ fn leave_and_join(kind: Kind, full: (usize, usize), pause: Duration) {
     keys.survive("leave", || {
         let before = received(&stays);
         cluster_command(&["leave", &leaves.id, &coordinator.server.addr]);
-        wait_settled_for(&coordinator.server, 1, MOVE);
+        coordinator.wait_settled(1);
         received(&stays) - before
     });
     assert!(leaves.server.wait_exit().success(), "{}", leaves.server.stderr());

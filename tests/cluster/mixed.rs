@@ -239,9 +239,8 @@ fn the_previous_release_is_replaced_under_load() {
 /// Restarts the members of a cluster with another program, and then raises its feature level.
 fn replace_all(home: Home, program: &str, standbys: usize) -> Cluster {
     let mut cluster = Cluster::start_in(home, 3, 2);
-    wait_voters(&cluster, 3, None);
     (0..standbys).for_each(|_| _ = add_standby(&mut cluster, &[]));
-    wait_in_sync(&cluster, standbys);
+    cluster.wait_settled_with_standbys(3, standbys);
     cluster.store_small_keys(100_000);
     let addresses = cluster.coordinators.iter().map(|one| one.server.addr.clone());
     let coordinators: Vec<String> = addresses.collect();

@@ -1,9 +1,8 @@
 //! Servers that know each other by name: they start in any order, move to other addresses, and outlast a slow or failing
 //! DNS. Their resolver is `resolver.c`.
 
-use super::group::voters_in;
-use super::harness::{Home, cluster_status, overview, wait_settled};
-use crate::util::{Server, Value, free_port, larder_of, ok, wait_for, wait_ok};
+use super::harness::{Home, cluster_status, wait_settled};
+use crate::util::{Server, Settled, Value, free_port, larder_of, ok, wait_for, wait_ok};
 use std::path::Path;
 use std::process::Command;
 
@@ -106,11 +105,7 @@ fn the_founder_starts_last_and_again_when_all_have_moved() {
         wait_logged(&c, "connected to a coordinator", 1);
         wait_logged(&node, "found a coordinator", 2);
         let a = site.member("coordinator", "a", first, &[]);
-        for coordinator in [&a, &b, &c] {
-            wait_settled(coordinator, 1);
-            let mut conn = coordinator.conn();
-            wait_for("all vote", || voters_in(&overview(&mut conn)).len() == 3);
-        }
+        Settled::owners(1).with_coordinators(3).wait([&a, &b, &c]);
     }
 }
 

@@ -6,7 +6,7 @@
 //! faults.
 
 use super::fixed_list::FixedList;
-use super::harness::{Cluster, Member, is_settled, overview};
+use super::harness::{Cluster, Member};
 use super::history::Time;
 use super::load::{Stop, from_environment};
 use super::losses::ranges;
@@ -198,25 +198,11 @@ impl Faults {
             assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
             self.say("has left");
         }
-        self.settle();
+        self.cluster.wait_settled(self.cluster.nodes.len());
         queues.extend(self.given_up_queues());
         self.say(&format!("settled; lost queues: {queues:?}"));
         let ended = self.began.elapsed().as_nanos() as Time;
         Death { queues, began, ended }
-    }
-
-    /// Waits until all nodes have their shares of the slots, and each coordinator serves them.
-    fn settle(&self) {
-        let nodes = self.cluster.nodes.len();
-        let probes: Vec<String> = (0..200).map(|number| format!("probe:{number}")).collect();
-        let probe = format!("MGET {}", probes.join(" "));
-        for coordinator in &self.cluster.coordinators {
-            let mut conn = coordinator.server.conn();
-            wait_for("the slots are settled", || {
-                is_settled(&overview(&mut conn), nodes)
-                    && matches!(conn.cmd(&probe), Value::Array(_))
-            });
-        }
     }
 }
 

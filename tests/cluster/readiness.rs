@@ -1,7 +1,7 @@
 //! A cluster that is ready will not move any slots.
 
 use crate::cluster::harness::{Cluster, Home, cluster_command, overview, shares, wait_settled};
-use crate::util::{Conn, Server, Value, wait_for};
+use crate::util::{Conn, Server, Settled, Value, wait_for};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,15 +17,14 @@ fn store_keys(conn: &mut Conn) {
     }
 }
 
-/// Checks that no change is planned, and that all keys remain.
+/// Checks that a cluster has settled without any wait, and that all keys remain.
 #[track_caller]
-fn assert_ready(server: &Server) {
+fn assert_ready(server: &Server, owners: usize) {
     let mut conn = server.conn();
     let before = overview(&mut conn);
     store_keys(&mut conn);
-    for name in ["joining", "releasing", "unowned", "planned"] {
-        assert_eq!(before["status"][name], 0, "{name}: {before:#}");
-    }
+    let settled = Settled { has_equal_shares: false, ..Settled::owners(owners) };
+    assert_eq!(settled.flaw(&before), None, "{before:#}");
     std::thread::sleep(LATER);
     let after = overview(&mut conn);
     assert_eq!(conn.cmd("DBSIZE"), Value::Int(KEYS), "{before:#}\n{after:#}");
@@ -61,9 +60,7 @@ fn up_is_ready_when_all_nodes_have_their_slots() {
     let busy = Busy::start();
     let up = Server::up(&["--nodes", "12"]);
     drop(busy);
-    assert_ready(&up);
-    let told = overview(&mut up.conn());
-    assert_eq!(shares(&told).len(), 12, "{told:#}");
+    assert_ready(&up, 12);
 }
 
 #[test]
@@ -77,8 +74,7 @@ fn up_with_another_node_is_ready_when_that_has_its_slots() {
     };
     assert!(start("2").terminate().success());
     let up = start("3");
-    assert_ready(&up);
-    assert_eq!(shares(&overview(&mut up.conn())).len(), 3);
+    assert_ready(&up, 3);
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub fn start(nodes: usize) -> Cluster {
     for _ in 0..nodes {
         add_standby(&mut cluster, &[]);
     }
-    wait_in_sync(&cluster, nodes);
+    cluster.wait_settled_with_standbys(nodes, nodes);
     cluster
 }
 

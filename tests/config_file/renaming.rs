@@ -1,6 +1,7 @@
 //! `rename-command` at servers, whose members still need the commands.
 
 use super::*;
+use crate::util::Settled;
 
 /// Hides what members send each other, too. INCR and DECR change names.
 fn home() -> Home {
@@ -121,13 +122,7 @@ fn three_servers_form_replicate_and_fail_over() {
         server.wait_ready(&lines, &format!("{host}:{PORT}"));
         server
     });
-    wait_for("standbys in sync", || {
-        let status = home.command(&["cluster", "status", &first.addr, "--json"]).output().unwrap();
-        let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
-        let pairs = status["standbys"]["pairs"].as_array().into_iter().flatten();
-        pairs.filter(|pair| pair["state"] == "in-sync").count() == 3
-            && status["status"]["planned"] == 0
-    });
+    Settled::machines(3).with_standbys(3).wait([&first, &second, &third]);
     [&first, &second, &third].into_iter().for_each(check_names);
     drop(third);
     let values = Value::parse(b"*3\r\n$1\r\n6\r\n$1\r\n5\r\n$1\r\n5\r\n").unwrap().0;

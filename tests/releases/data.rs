@@ -47,8 +47,8 @@ fn goes_on(cluster: &str) {
         wait_for("the same coordinators vote", || {
             voters(&overview(&mut conn)).is_superset(&voters(before))
         });
-        wait_for("the cluster serves", || conn.cmd("SET a 1") == ok());
         wait_settled(&members[0], 1);
+        assert_eq!(conn.cmd("SET a 1"), ok());
         let after = overview(&mut conn);
         for field in ["id", "cluster", "nodes"] {
             assert_eq!(after[field], before[field], "{field}");

@@ -38,9 +38,7 @@ fn on_network(test: impl FnOnce(&Site) + Send + 'static) {
 fn forms(site: &Site, hosts: &str, flags: &str, host: &str) -> [Server; 3] {
     let servers = [1, 2, 3].map(|it| launch(site, it, hosts, flags)).map(Starting::ready);
     let expected = ["1", "2", "3"].map(|it| format!("{}:{PORT} up 1 1 1", host.replace('#', it)));
-    (1..=3).for_each(|it| {
-        site.wait_status(it, |status| machines(status) == expected && is_calm(status))
-    });
+    site.wait_listed(&[1, 2, 3], 1, &expected);
     store(&mut servers[0].conn(), 100);
     servers.iter().for_each(|it| assert_stored(&mut it.conn(), 100));
     servers

@@ -308,11 +308,7 @@ fn a_node_without_a_standby_outlasts_a_lease_that_ends_before_its_reply() {
     let starting = [(1, "1"), (2, "0"), (3, "0")]
         .map(|(number, replicas)| site.machine(number, &format!("--replicas {replicas}")));
     let servers = starting.map(Starting::ready);
-    site.wait_status(1, |status| {
-        let voters = status["status"]["group"]["voters"].as_array().into_iter().flatten();
-        voters.filter(|it| it["is_voter"] == true).count() == 3
-    });
-    wait_for("a standby", || site.run("cluster status @1:7379").out.contains("1/3 in sync"));
+    Settled::machines(3).with_standbys(1).wait(&servers);
     let (status, leader) = (site.run("cluster status @1:7379").out, site.leader());
     let owner = |number| format!("{}:18379", site.host(number));
     let lacks_standby = |number| {

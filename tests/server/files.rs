@@ -185,7 +185,7 @@ fn a_backup_job_copies_the_file_that_config_get_names_and_puts_it_back() {
         site.wait_status(1, |status| status["warnings"][0]["kind"] == "outdated_dump");
         assert_eq!(fs::read(site.path("dump.rdb")).unwrap(), DUMP);
         fs::remove_file(site.path("dump.rdb")).unwrap();
-        site.wait_status(1, is_calm);
+        site.wait_status(1, |status| !has_warnings(status));
         stop(server);
         fs::create_dir(site.path("new")).unwrap();
         fs::write(site.path("new/dump.rdb.snapshot"), &backup).unwrap();

@@ -5,10 +5,9 @@
 use super::disk::Disk;
 use super::transfers::{Transfers, audit, await_progress};
 use super::*;
-use crate::cluster::group::wait_voters;
 use crate::cluster::harness::{Cluster, Home, Member};
 use crate::cluster::load::seed_and_seconds;
-use crate::cluster::standbys::{logs, pairs, wait_in_sync};
+use crate::cluster::standbys::{logs, pairs};
 use std::thread::sleep;
 use std::time::Instant;
 
@@ -46,9 +45,7 @@ fn start(policy: &str, standbys: usize) -> (Cluster, Vec<Disk>) {
     };
     let nodes = disks.iter().enumerate().map(node).collect();
     let cluster = Cluster { coordinators, nodes, home };
-    cluster.wait_settled(MACHINES);
-    wait_voters(&cluster, MACHINES, None);
-    wait_in_sync(&cluster, standbys);
+    cluster.wait_settled_with_standbys(MACHINES, standbys);
     cluster.wait_for_silent_nodes(2000);
     cluster.store_small_keys(KEYS);
     let synced = cluster.conn().cmd(&format!("WAITAOF 1 {} 0", standbys.min(1)));
@@ -93,7 +90,7 @@ fn history(
 ) -> Option<String> {
     let (mut random, standbys) = (fastrand::Rng::with_seed(seed), disks.len() - MACHINES);
     for (round, plot) in plots.enumerate() {
-        wait_in_sync(&cluster, standbys);
+        cluster.wait_settled_with_standbys(MACHINES, standbys);
         let transfers = Transfers::begin(&cluster.authority().server);
         await_progress(&mut cluster.conn());
         let owner = pairs(&cluster).first().map_or(round % MACHINES, |pair| pair.0);

@@ -19,8 +19,7 @@ fn start(directories: &[Directory], flags: &[&str]) -> Cluster {
     };
     let nodes = directories.iter().enumerate().map(node).collect();
     let cluster = Cluster { coordinators: vec![authority], nodes, home };
-    cluster.wait_settled(1);
-    wait_in_sync(&cluster, directories.len() - 1);
+    cluster.wait_settled_with_standbys(1, directories.len() - 1);
     cluster
 }
 

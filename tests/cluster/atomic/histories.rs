@@ -6,12 +6,12 @@ use super::colocation::automatic::automatic;
 use super::workload::{ALL, Record, Way, Workload};
 use crate::cluster::cuts::{ALONE, Cuts, GROUP};
 use crate::cluster::faults::{Faults, VOTERS};
-use crate::cluster::harness::{Cluster, wait_settled_for};
+use crate::cluster::harness::Cluster;
 use crate::cluster::load::{List, seed_and_seconds};
 use crate::cluster::losses::Losses;
 use crate::cluster::partition::networks;
 use crate::cluster::standbys;
-use crate::util::{EVENTUALLY, ok, wait_for};
+use crate::util::{ok, wait_for};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -63,7 +63,7 @@ fn while_slots_move_and_a_coordinator_crashes() {
         crash(&mut cluster);
         cluster.add_node();
         crash(&mut cluster);
-        wait_settled_for(&cluster.authority().server, 3, EVENTUALLY);
+        cluster.authority().wait_settled(3);
         let mut leaver = cluster.nodes.remove(0).server;
         leaver.signal("TERM");
         crash(&mut cluster);

@@ -28,9 +28,7 @@ fn a_voter_catches_up_with_large_changes() {
         done(&loader.server, &["ACL LOAD"]);
     }
     cluster.coordinators[absent].restart();
-    // When the coordinator learns of the new users, it closes all connections, also one that asks for the voters.
-    served(&cluster.coordinators[absent].server, &["DBSIZE"]);
-    wait_voters(&cluster, 3, None);
+    cluster.wait_settled(2);
     // From now on, no change is stored without it.
     let other = (0..3)
         .find(|&at| at != absent && at != wait_voters(&cluster, 3, None))

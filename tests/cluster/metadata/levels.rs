@@ -48,7 +48,6 @@ fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
     let previous = std::env::var("LARDER_TEST_PREVIOUS").expect("the path of that release");
     let this = std::mem::replace(&mut home.program, previous);
     let mut cluster = Cluster::start_in(home, 1, 2);
-    wait_voters(&cluster, 3, None);
     done(&cluster.authority().server, &["ACL SETUSER app on >secret ~app:* +get"]);
     done(&cluster.authority().server, &["CONFIG SET slowlog-max-len 7"]);
     for number in 0..3 {

@@ -2,13 +2,12 @@
 
 use super::in_sync;
 use crate::cluster::group::voters_in;
-use crate::cluster::harness::{Home, is_settled, overview};
+use crate::cluster::harness::Home;
 use crate::cluster::history::now;
 use crate::cluster::load::List;
 use crate::cluster::losses::Losses;
 use crate::cluster::partition::{HOSTS, Side, enter, ip, three_machines};
-use crate::util::{Conn, EVENTUALLY, Server, wait_for};
-use std::time::{Duration, Instant};
+use crate::util::{Conn, Server, Settled, wait_ok};
 
 /// A member, and what is needed to restart it.
 pub struct Process {
@@ -131,44 +130,31 @@ impl Machines {
         conn
     }
 
-    /// Waits until no slot moves, and all members agree that each owner has a standby in sync on another machine.
+    /// Waits until the cluster has settled at all members, and each owner has a standby in sync on another machine.
     /// Returns these pairs, and the leader.
     pub fn wait_protected(&self) -> (Vec<(usize, usize)>, usize) {
-        let (count, deadline) = ((self.all.len() - HOSTS.len()) / 2, Instant::now() + EVENTUALLY);
-        let index = |addr: &str| self.all.iter().position(|one| one.server.addr == addr);
-        let look = || {
-            let mut conn = self.conn(0);
-            let (state, named) = (overview(&mut conn), in_sync(&mut conn));
-            let voters = voters_in(&state);
-            let leader = index(&voters.iter().find(|voter| voter.1)?.0)?;
-            let pairs: Vec<(usize, usize)> = (named.iter())
+        let count = (self.all.len() - HOSTS.len()) / 2;
+        let settled = Settled::owners(count).with_coordinators(HOSTS.len()).with_standbys(count);
+        let addresses = Vec::from_iter(self.all.iter().map(|one| one.server.addr.clone()));
+        let index = |addr: &str| addresses.iter().position(|one| one == addr);
+        wait_ok(|| {
+            let voters = voters_in(&settled.check(&addresses)?[0]);
+            let leader = voters.iter().find(|voter| voter.1).and_then(|voter| index(&voter.0));
+            let pairs: Vec<(usize, usize)> = (in_sync(&mut self.conn(0)).iter())
                 .filter_map(|(owner, standby)| index(owner).zip(index(standby)))
                 .filter(|&(owner, standby)| self.all[owner].machine != self.all[standby].machine)
                 .collect();
-            let agrees = |one: &Process| {
-                Conn::try_tcp(&one.server.addr).is_some_and(|mut conn| in_sync(&mut conn) == named)
-            };
-            let is_whole = voters.len() == 3 && pairs.len() == count && is_settled(&state, count);
-            (is_whole && self.all.iter().all(agrees)).then_some((pairs, leader))
-        };
-        loop {
-            if let Some(found) = look() {
-                return found;
+            match leader {
+                Some(leader) if pairs.len() == count => Ok((pairs, leader)),
+                _ => Err(format!("the leader is {leader:?}, and only {pairs:?} are apart")),
             }
-            assert!(Instant::now() < deadline, "not in sync: {}", overview(&mut self.conn(0)));
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        })
     }
 
-    /// Waits until all coordinators agree that this many owners have equal shares, and three coordinators vote.
+    /// Waits until the cluster has settled with this number of owners, at every coordinator.
     pub fn wait_settled(&self, owners: usize) {
-        for machine in 0..3 {
-            let mut conn = self.conn(machine);
-            wait_for("the cluster has settled", || {
-                let state = overview(&mut conn);
-                voters_in(&state).len() == 3 && is_settled(&state, owners)
-            });
-        }
+        let coordinators = self.all[..HOSTS.len()].iter().map(|one| &one.server);
+        Settled::owners(owners).with_coordinators(HOSTS.len()).wait(coordinators);
     }
 
     /// Returns what all members have logged so far.

@@ -2,9 +2,8 @@
 
 use super::{Cluster, KEYS, Member, add_with, check, check_counter, count, file, set_all};
 use super::{start, write_on};
-use crate::cluster::group::wait_voters;
 use crate::cluster::harness::{Home, wait_settled};
-use crate::cluster::standbys::{self, logs, wait_in_sync};
+use crate::cluster::standbys::{self, logs};
 use crate::util::{Server, free_addr, ok, wait_for};
 use std::time::{Duration, Instant};
 
@@ -49,10 +48,7 @@ fn reboot_in_any_order(mut cluster: Cluster, pairs: usize) {
         cluster.wait_settled(2);
         check(&mut cluster.conn());
         check_counter(&mut cluster.conn(), writer.join().unwrap());
-        wait_in_sync(&cluster, pairs);
-        if voters > 1 {
-            wait_voters(&cluster, voters, None);
-        }
+        cluster.wait_settled_with_standbys(2, pairs);
     }
 }
 
@@ -65,8 +61,7 @@ fn one_coordinator_and_two_nodes() {
 fn three_voters_and_two_pairs() {
     let mut cluster = start(2, 2);
     (0..2).for_each(|_| add_with(&mut cluster, &["--standby"]));
-    wait_in_sync(&cluster, 2);
-    wait_voters(&cluster, 3, None);
+    cluster.wait_settled_with_standbys(2, 2);
     reboot_in_any_order(cluster, 2);
 }
 
@@ -74,7 +69,7 @@ fn three_voters_and_two_pairs() {
 fn the_snapshot_of_a_standby_stands_in_for_a_lost_one() {
     let mut cluster = start(1, 0);
     add_with(&mut cluster, &["--standby"]);
-    wait_in_sync(&cluster, 1);
+    cluster.wait_settled_with_standbys(1, 1);
     cluster.coordinators[0].server.kill();
     cluster.nodes[0].server.kill();
     assert!(cluster.nodes[1].server.terminate().success());
@@ -87,7 +82,7 @@ fn a_standby_that_stops_keeps_its_copy_for_an_owner_that_has_just_failed() {
     for stops_all in [false, true] {
         let mut cluster = start(1, 0);
         add_with(&mut cluster, &["--standby"]);
-        wait_in_sync(&cluster, 1);
+        cluster.wait_settled_with_standbys(1, 1);
         cluster.nodes[0].server.freeze();
         cluster.nodes[1].server.signal("TERM");
         if stops_all {

@@ -20,8 +20,7 @@ fn start(owners: usize, all: usize, flags: &[&str]) -> Cluster {
     };
     let nodes = (0..all).map(node).collect();
     let cluster = Cluster { coordinators: vec![authority, follower], nodes, home };
-    cluster.wait_settled(owners);
-    wait_in_sync(&cluster, all - owners);
+    cluster.wait_settled_with_standbys(owners, all - owners);
     store(&mut cluster.conn(), "q:", COUNT);
     cluster
 }
