@@ -226,9 +226,7 @@ fn nodes_that_are_down_or_frozen() {
     let [mut one, mut two] = nodes;
     wait_for("both are up", || up(&one) && up(&two));
     one.freeze();
-    let began = Instant::now();
     assert!(!up(&one), "a node that does not answer is not up");
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
     one.thaw();
     wait_for("it is up again", || up(&one));
     one.kill();

@@ -41,6 +41,8 @@ use std::time::Duration;
 
 const PORT: u16 = 7379;
 const SENTINEL_PORT: u16 = 7479;
+/// The product's defaults, for tests of how fast it reacts. [`Site::machine`] otherwise waits longer for standbys.
+const DEFAULT_TIMEOUTS: &str = "--standby-timeout 250 --backend-timeout-ms 1000";
 
 /// A directory with a cluster key, and addresses that no other test has.
 struct Site {
@@ -144,7 +146,10 @@ impl Site {
             "--bind @{number} --port {PORT} --dir {number} --sentinel-port {SENTINEL_PORT}"
         );
         let mut common = "--join @1,@2,@3 --cluster-key-file key".to_owned();
-        for (flag, default) in [("--replicas ", "1"), ("--maxmemory ", "200mb")] {
+        // A standby that is dropped because this machine is busy could not take over.
+        let defaults =
+            [("--replicas ", "1"), ("--maxmemory ", "200mb"), ("--standby-timeout ", "2000")];
+        for (flag, default) in defaults {
             if !flags.contains(flag) {
                 common = format!("{common} {flag}{default}");
             }

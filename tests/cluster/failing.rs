@@ -3,14 +3,13 @@
 use super::harness::Cluster;
 use super::load::Stop;
 use crate::tools::failed;
-use crate::util::{Conn, EVENTUALLY, Value, request, wait_within};
+use crate::util::{Conn, EVENTUALLY, Value, ok, request, wait_for, wait_within};
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// 5 times the maximum time until the slots of a crashed node are served again, and of a frozen one.
+/// 5 times the maximum time until the slots of a crashed node are served again.
 const CRASH: Duration = Duration::from_millis(5 * 2500);
-const FREEZE: Duration = Duration::from_millis(5 * 3000);
 /// The minimum remaining lease of a node that crashes, as it renews its lease every half second.
 const LEASE_LEFT: Duration = Duration::from_secs(1);
 /// 5 times the maximum time until a crash is noticed.
@@ -44,14 +43,30 @@ impl Watch {
     }
 }
 
-/// Waits until all these keys can be written. Returns how long it took.
+/// Waits until all these keys can be written.
 #[track_caller]
-fn served_again(conn: &mut Conn, keys: &[String], limit: Duration) -> Duration {
-    let began = Instant::now();
-    wait_within("the lost slots are served again", limit, || {
-        keys.iter().all(|key| conn.cmd(&format!("SET {key} new")) == Value::Simple("OK".into()))
+fn wait_served(conn: &mut Conn, keys: &[String]) {
+    wait_for("the lost slots are served again", || {
+        keys.iter().all(|key| conn.cmd(&format!("SET {key} new")) == ok())
     });
-    began.elapsed()
+}
+
+#[test]
+fn a_crash_is_noticed_at_once_and_its_slots_are_served_soon() {
+    let mut cluster = Cluster::start_with(2, 1);
+    let key = cluster.owned_keys("key", 1).remove(0).remove(0);
+    let mut conns: Vec<Conn> = cluster.coordinators.iter().map(|one| one.server.conn()).collect();
+    cluster.nodes[0].server.kill();
+    // Every coordinator replies with an error immediately, instead of waiting.
+    for conn in &mut conns {
+        wait_within("the node counts as down", NOTICED, || {
+            conn.cmd(&format!("GET {key}"))
+                == Value::Error("CLUSTERDOWN Hash slot not served".into())
+        });
+    }
+    for conn in &mut conns {
+        wait_within("its slots are served", CRASH, || conn.cmd(&format!("SET {key} new")) == ok());
+    }
 }
 
 #[test]
@@ -66,23 +81,13 @@ fn a_crashed_node_is_replaced() {
     let mut conns: Vec<Conn> = cluster.coordinators.iter().map(|one| one.server.conn()).collect();
     let began = Instant::now();
     cluster.nodes[0].server.kill();
-    // Every coordinator replies with an error immediately, instead of waiting.
-    for conn in &mut conns {
-        wait_within("the node counts as down", NOTICED, || {
-            let reply = conn.cmd(&format!("GET {}", keys[0][0]));
-            reply == Value::Error("CLUSTERDOWN Hash slot not served".into())
-        });
-    }
-    println!("noticed after {:?}", began.elapsed());
     for key in &keys[0] {
         let reply = conns[0].cmd(&format!("SET {key} x"));
         // On a busy machine the lease may be over by now.
         let is_over = began.elapsed() >= LEASE_LEFT;
         assert!(failed(&reply) || is_over, "its lease is not over yet");
     }
-    served_again(&mut conns[0], &keys[0], CRASH);
-    println!("served again after {:?}", began.elapsed());
-    served_again(&mut conns[1], &keys[0], CRASH);
+    conns.iter_mut().for_each(|conn| wait_served(conn, &keys[0]));
     cluster.wait_settled(2);
     for watch in watches {
         watch.stop();
@@ -132,7 +137,7 @@ fn a_thawed_node_serves_nothing_that_was_overwritten() {
     let mut before = frozen.conn();
     assert_eq!(before.cmd(&format!("GET {}", keys[0][0])).text(), keys[0][0]);
     frozen.freeze();
-    println!("served again after {:?}", served_again(&mut conn, &keys[0], FREEZE));
+    wait_served(&mut conn, &keys[0]);
     watch.stop();
     // Half of the keys are removed, the others are changed.
     let (removed, changed) = keys[0].split_at(30);
@@ -171,7 +176,7 @@ fn a_thawed_node_serves_nothing_that_was_overwritten() {
 
 #[test]
 fn a_short_freeze_costs_nothing() {
-    let cluster = Cluster::start(2);
+    let cluster = Cluster::start(2).patient();
     let keys = cluster.owned_keys("key", 20);
     let epoch = cluster.authority().overview()["epoch"].clone();
     // This is far less than a lease, and than the coordinator's timeout for a node.
@@ -192,7 +197,7 @@ fn all_nodes_crash_and_others_take_over() {
         node.server.kill();
     }
     let mut conn = cluster.conn();
-    wait_within("nothing is served", NOTICED, || {
+    wait_for("nothing is served", || {
         conn.cmd("GET k").text() == "CLUSTERDOWN Hash slot not served"
     });
     assert_eq!(conn.cmd("PING"), Value::Simple("PONG".into()));

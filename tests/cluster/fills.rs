@@ -8,19 +8,11 @@ use crate::util::fills::{
 use crate::util::{Conn, Server, Value, ok};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Keeps coordinators from taking a busy machine for a failure.
-fn patient(cluster: Cluster) -> Cluster {
-    for coordinator in &cluster.coordinators {
-        assert_eq!(coordinator.server.conn().cmd("CONFIG SET backend-timeout-ms 8000"), ok());
-    }
-    cluster
-}
-
 #[test]
 fn one_of_a_thousand_computes() {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
-    let cluster = patient(Cluster::start_with(1, 1));
+    let cluster = Cluster::start_with(1, 1).patient();
     stampede(&cluster.coordinators.iter().map(|one| &one.server).collect::<Vec<_>>());
     drop(cluster);
     let nodes = [(); 2].map(|()| Server::node(&[]));
@@ -56,7 +48,7 @@ fn a_frozen_coordinator_keeps_no_lease_from_others() {
 
 #[test]
 fn a_huge_value_reaches_all() {
-    let cluster = patient(Cluster::start(1));
+    let cluster = Cluster::start(1).patient();
     let (mut conn, value) = (cluster.conn(), "v".repeat(20 << 20));
     let token = take(&mut conn, "k");
     let waiting = [cluster.authority(), &cluster.nodes[0]].map(|at| waiters(&at.server, "k", 3));
@@ -66,7 +58,7 @@ fn a_huge_value_reaches_all() {
 
 #[test]
 fn transactions_across_nodes() {
-    let cluster = patient(Cluster::start(2));
+    let cluster = Cluster::start(2).patient();
     let (keys, mut conn) = (cluster.owned_keys("k", 1), cluster.conn());
     let (a, b, server) = (&keys[0][0], &keys[1][0], &cluster.authority().server);
     let run = |lines: &str| {
@@ -110,7 +102,7 @@ fn transactions_across_nodes() {
 
 #[test]
 fn a_lease_ends_when_its_slot_moves_even_if_it_returns() {
-    let mut cluster = patient(Cluster::start(1));
+    let mut cluster = Cluster::start(1).patient();
     let mut conn = cluster.conn();
     let lease = |number: u32| {
         // Two keys of one slot.
@@ -141,7 +133,7 @@ fn a_lease_ends_when_its_slot_moves_even_if_it_returns() {
 
 #[test]
 fn waiting_clients_outlast_switchovers_and_a_takeover() {
-    let mut cluster = patient(standbys::start(1));
+    let mut cluster = standbys::start(1).patient();
     let mut conn = cluster.conn();
     let unasked = take(&mut conn, "unasked");
     for (owner, key) in [(0, "there"), (1, "back")] {

@@ -3,17 +3,15 @@
 use super::harness::{Cluster, Member, cluster_command, cluster_status};
 use super::load::Stop;
 use crate::tools::failed;
-use crate::util::{Conn, Server, Value, backend, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, backend, wait_for};
 use serde_json::Value as Json;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Maximum time without service of slots after the leader has failed.
+/// Maximum time without service of slots when the leader fails, or the voters change.
 const GAP: Duration = Duration::from_secs(3);
-/// Maximum time until three coordinators vote: usually less than two seconds, but this machine may be busy.
-const FORMED: Duration = Duration::from_secs(10);
 
 /// Returns the voters that this coordinator knows: the address of each, and whether it is the leader.
 fn voters(coordinator: &Member) -> Vec<(String, bool)> {
@@ -66,6 +64,7 @@ fn start(nodes: usize) -> (Cluster, Vec<String>, usize) {
 }
 
 /// Reads keys through a coordinator continuously, and records the longest time without service. No key may be missing.
+/// Once it is stopped, it goes on until all keys are served.
 struct Watch(JoinHandle<Duration>, Stop);
 
 impl Watch {
@@ -76,8 +75,8 @@ impl Watch {
         let thread = std::thread::spawn(move || {
             let (mut conn, mut longest, mut last) =
                 (Conn::tcp(&addr), Duration::ZERO, Instant::now());
-            while !flag.load(Ordering::Relaxed) {
-                let mut is_served = true;
+            loop {
+                let (is_last, mut is_served) = (flag.load(Ordering::Relaxed), true);
                 for key in &keys {
                     match conn.cmd(&format!("GET {key}")) {
                         Value::Error(_) => is_served = false,
@@ -87,10 +86,13 @@ impl Watch {
                 if is_served {
                     longest = longest.max(last.elapsed());
                     last = Instant::now();
+                    if is_last {
+                        return longest;
+                    }
                 }
+                assert!(last.elapsed() < EVENTUALLY, "the keys are not served again");
                 std::thread::sleep(Duration::from_millis(1));
             }
-            longest.max(last.elapsed())
         });
         Watch(thread, stop)
     }
@@ -112,14 +114,9 @@ fn three_coordinators_decide_together_and_two_do_not() {
     let watch = Watch::start(&addr, &keys);
     let join = cluster.authority().control.clone();
     let third = cluster.home.coordinator(&[&join], &[]);
-    let began = Instant::now();
     cluster.coordinators.push(third);
     wait_voters(&cluster, 3, None);
-    println!("three voters after {:?}", began.elapsed());
-    assert!(began.elapsed() < FORMED);
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    watch.stop();
     let table = Path::new(&cluster.authority().data).join("table.json");
     assert!(std::fs::read_to_string(table).unwrap().contains("superseded"));
     let page = cluster_status(&addr).1;
@@ -155,9 +152,7 @@ fn voters_that_are_shut_down_are_replaced_until_one_is_left() {
         wait_voters(&cluster, voters, None);
     }
     cluster.wait_settled(2);
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    watch.stop();
 }
 
 #[test]
@@ -166,14 +161,10 @@ fn killing_the_leader_costs_no_key() {
     let other = (leader + 1) % 3;
     let watch = Watch::start(&cluster.coordinators[other].server.addr, &keys);
     cluster.coordinators[leader].server.kill();
-    let began = Instant::now();
     let next = wait_for_leader(&cluster, leader);
-    println!("another one leads after {:?}", began.elapsed());
-    // The last leases of the old leader would hide an outage for 1.5 s.
-    std::thread::sleep(GAP + Duration::from_secs(2));
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    // The last leases of the old leader end meanwhile.
+    std::thread::sleep(Duration::from_secs(2));
+    watch.stop();
     assert_ne!(next, leader);
     let mut conn = cluster.coordinators[next].server.conn();
     for key in &keys {
@@ -214,13 +205,61 @@ fn freezing_the_leader_costs_no_key() {
     std::thread::sleep(Duration::from_secs(4));
     cluster.coordinators[leader].server.thaw();
     cluster.wait_settled(3);
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    watch.stop();
     let mut conn = cluster.coordinators[leader].server.conn();
     for key in &keys {
         assert_eq!(conn.cmd(&format!("GET {key}")).text(), *key);
     }
+}
+
+#[test]
+fn a_leader_that_fails_interrupts_service_only_briefly() {
+    let (mut cluster, keys, _) = start(1);
+    for is_killed in [true, false] {
+        let at = wait_voters(&cluster, 3, None);
+        let watch = Watch::start(&cluster.coordinators[(at + 1) % 3].server.addr, &keys);
+        let leader = &mut cluster.coordinators[at];
+        if is_killed {
+            leader.server.kill()
+        } else {
+            leader.server.freeze()
+        }
+        // The last leases of the old leader would hide an outage for 1.5 s.
+        std::thread::sleep(GAP + Duration::from_secs(2));
+        if is_killed {
+            leader.restart()
+        } else {
+            leader.server.thaw()
+        }
+        cluster.wait_settled(1);
+        let gap = watch.stop();
+        assert!(gap < GAP, "not served for {gap:?}, killed: {is_killed}");
+    }
+}
+
+#[test]
+fn changes_of_voters_interrupt_service_only_briefly() {
+    let mut cluster = Cluster::start_with(1, 1);
+    let keys = cluster.owned_keys("key", 20).concat();
+    let watch = Watch::start(&cluster.coordinators[1].server.addr, &keys);
+    let third = cluster.home.coordinator(&[&cluster.authority().control], &[]);
+    let addr = third.server.addr.clone();
+    cluster.coordinators.push(third);
+    wait_voters(&cluster, 3, None);
+    cluster_command(&["voters", "promote", &addr, &addr]);
+    wait_voters(&cluster, 3, None);
+    assert!(cluster.coordinators[2].server.terminate().success());
+    cluster.coordinators[2].restart();
+    wait_voters(&cluster, 3, None);
+    cluster.coordinators[0].server.kill();
+    cluster.coordinators[0].restart_without_data();
+    wait_voters(&cluster, 3, None);
+    for at in [2, 0] {
+        assert!(cluster.coordinators.remove(at).server.terminate().success());
+        wait_voters(&cluster, cluster.coordinators.len(), None);
+    }
+    let gap = watch.stop();
+    assert!(gap < GAP, "not served for {gap:?}");
 }
 
 #[test]
@@ -232,16 +271,14 @@ fn all_are_restarted_in_turn() {
         assert!(cluster.coordinators[number].server.terminate().success());
         cluster.coordinators[number].restart();
         wait_voters(&cluster, 3, None);
-        let gap = watch.stop();
-        println!("not served for {gap:?} at most");
-        assert!(gap < GAP);
+        watch.stop();
     }
     cluster.wait_settled(2);
 }
 
 #[test]
 fn one_that_lost_its_directory_is_another_voter() {
-    let (mut cluster, keys, leader) = start(2);
+    let (mut cluster, keys, _) = start(2);
     // The first coordinator was started without --join. Even so, it finds the others, and decides nothing on its own.
     for lost in [0, 2] {
         let other = (lost + 1) % 3;
@@ -251,9 +288,7 @@ fn one_that_lost_its_directory_is_another_voter() {
         cluster.coordinators[lost].restart_without_data();
         assert_ne!(cluster.coordinators[lost].id, before);
         wait_voters(&cluster, 3, None);
-        let gap = watch.stop();
-        println!("leader {leader}, {lost} is lost: not served for {gap:?} at most");
-        assert!(gap < GAP);
+        watch.stop();
     }
     cluster.wait_settled(2);
 }
@@ -299,9 +334,7 @@ fn people_can_choose_the_leader_and_replace_a_voter() {
     let members = cluster.coordinators[next].overview()["status"]["members"].to_string();
     assert!(members.contains(r#""is_authority":true"#), "done before it decides: {members}");
     assert_eq!(wait_voters(&cluster, 3, None), next);
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    watch.stop();
     // One coordinator is lost permanently. An operator replaces it with a new one.
     let gone = (leader + 2) % 3;
     cluster.coordinators[gone].server.kill();

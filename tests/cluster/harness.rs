@@ -1,6 +1,6 @@
 //! Starts members of a cluster, each a process with its own directory, and waits until they agree on a state.
 
-use crate::util::{Conn, Server, Settled, Value, free_addr, larder, larder_of, wait_for};
+use crate::util::{Conn, Server, Settled, Value, free_addr, larder, larder_of, ok, wait_for};
 use serde_json::Value as Json;
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -316,6 +316,20 @@ impl Cluster {
     pub fn wait_for_silent_nodes(&self, ms: u64) {
         let (mut conn, request) = (self.conn(), format!("CONFIG SET cluster-node-timeout {ms}"));
         wait_for("it is set", || conn.cmd(&request) == Value::Simple("OK".into()));
+    }
+
+    /// Keeps the coordinators from taking a busy machine for a failure.
+    pub fn patient(self) -> Cluster {
+        for coordinator in &self.coordinators {
+            assert_eq!(coordinator.server.conn().cmd("CONFIG SET backend-timeout-ms 8000"), ok());
+        }
+        self
+    }
+
+    /// Keeps owners from dropping their standbys on a busy machine.
+    pub fn with_patient_owners(self) -> Cluster {
+        assert_eq!(self.conn().cmd("CONFIG SET standby-timeout 8000"), ok());
+        self
     }
 
     /// Starts another node, which joins at the authority.

@@ -245,7 +245,7 @@ fn commands_of_every_kind_come_through_moves() {
         assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
         cluster.wait_settled(2);
     };
-    check(Cluster::start_with(2, 1), [join, leave]);
+    check(Cluster::start_with(2, 1).patient(), [join, leave]);
 }
 
 #[test]
@@ -258,8 +258,7 @@ fn commands_of_every_kind_come_through_switchovers() {
         node.restart();
         cluster.wait_settled(2);
     }
-    let mut cluster = Cluster::start_with(2, 1);
-    assert_eq!(cluster.conn().cmd("CONFIG SET backend-timeout-ms 8000"), ok());
+    let mut cluster = Cluster::start_with(2, 1).patient().with_patient_owners();
     for _ in 0..2 {
         standbys::add_standby(&mut cluster, &[]);
     }

@@ -124,7 +124,7 @@ fn leave_and_join(kind: Kind, full: (usize, usize), pause: Duration) {
     // Few elements must be long to outweigh the writes.
     let ((len, size), small) = if is_full_size() { (full, 10_000) } else { ((10_000, 800), 1000) };
     let home = Home::new();
-    let coordinator = home.coordinator(&[], &[]);
+    let coordinator = home.coordinator(&[], &["--backend-timeout-ms", "8000"]);
     let join = |nodes| {
         let node = home.node(&[&coordinator.control], &NODE);
         coordinator.wait_settled(nodes);

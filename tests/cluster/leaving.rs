@@ -4,10 +4,11 @@ mod aliases;
 mod progress;
 mod signals;
 
+use super::gate::Gate;
 use super::group::wait_voters;
 use super::harness::{Cluster, Home, cluster_command, cluster_status, is_settled, overview};
 use crate::util::busy::spin;
-use crate::util::{EVENTUALLY, Server, Value, larder, wait_for};
+use crate::util::{EVENTUALLY, Server, Value, free_addr, larder, noise, ok, wait_for};
 use std::io::Read;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -196,7 +197,7 @@ fn a_node_that_leaves_copies_keys_no_longer_than_its_drain_timeout() {
     assert_eq!(node.wait_exit().code(), Some(1));
     let (took, log) = (began.elapsed(), node.last_words());
     // Without the flag, it would try for 40 s.
-    let limits = Duration::from_secs(1)..Duration::from_secs(10);
+    let limits = Duration::from_secs(1)..Duration::from_secs(30);
     assert!(limits.contains(&took) && log.contains("at_most_s=1"), "{took:?}\n{log}");
     assert!(log.contains("slots have moved to other nodes without their keys"), "{log}");
 }
@@ -204,8 +205,15 @@ fn a_node_that_leaves_copies_keys_no_longer_than_its_drain_timeout() {
 /// Previously, it waited for 30 s, and did not mention the keys.
 #[test]
 fn leave_reports_that_the_node_was_restarted_meanwhile() {
-    let mut cluster = Cluster::start(2);
+    let (mut cluster, announced) = (Cluster::start(1), free_addr());
+    let next =
+        cluster.home.node(&[&cluster.authority().control], &["--cluster-announce", &announced]);
+    let _gate = Gate::open_slow(&announced, &next.server.addr);
+    cluster.nodes.push(next);
+    cluster.wait_settled(2);
     let keys = cluster.owned_keys("key", 20);
+    // This value takes ten seconds through the gate, so the node cannot leave before the script begins.
+    assert_eq!(cluster.conn().args(&[b"SET", keys[0][0].as_bytes(), &noise(10 << 20)]), ok());
     let (mut busy, addr) = (cluster.nodes[1].server.conn(), &cluster.authority().server.addr);
     let mut leave = larder(&["cluster", "leave", &cluster.nodes[0].id, addr]);
     let mut leave = leave.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

@@ -21,7 +21,7 @@ fn assert_perfect(done: &Done) {
 
 #[test]
 fn no_request_fails_while_nodes_come_and_go() {
-    let mut cluster = Cluster::start_with(2, 1);
+    let mut cluster = Cluster::start_with(2, 1).patient();
     let addresses = cluster.coordinators.iter().map(|one| one.server.addr.clone());
     let targets: Vec<Target> = addresses.map(Target::Coordinator).cycle().take(4).collect();
     let load = Load::start(&targets, 5);
@@ -158,7 +158,7 @@ fn who_waits_for_streams_follows_them() {
 
 #[test]
 fn nothing_comes_back_after_a_flush_while_slots_move() {
-    let mut cluster = Cluster::start(2);
+    let mut cluster = Cluster::start(2).patient();
     let mut conn = cluster.conn();
     let names: Vec<String> = (0..200).map(|number| format!("key:{number}")).collect();
     let pairs: Vec<String> = names.iter().map(|name| format!("{name} x")).collect();
@@ -166,7 +166,7 @@ fn nothing_comes_back_after_a_flush_while_slots_move() {
     cluster.add_node();
     let end = Instant::now() + Duration::from_secs(4);
     let mut rounds = 0;
-    while Instant::now() < end {
+    while Instant::now() < end || rounds <= 10 {
         for flush in ["FLUSHALL", "FLUSHDB"] {
             assert_eq!(conn.cmd(&fill).text(), "OK");
             assert_eq!(conn.cmd(flush).text(), "OK");
@@ -176,7 +176,6 @@ fn nothing_comes_back_after_a_flush_while_slots_move() {
             rounds += 1;
         }
     }
-    assert!(rounds > 10, "{rounds} rounds");
     cluster.wait_settled(3);
 }
 
@@ -237,12 +236,13 @@ fn no_key_is_lost_when_the_next_owner_is_busy() {
     cluster.add_node();
     let mut conn = cluster.conn();
     // The node is frozen half of the time, each time for longer than clients notice.
-    while !is_settled(&overview(&mut conn), 2) {
+    wait_for("the slots have moved", || {
         cluster.nodes[1].server.freeze();
         std::thread::sleep(Duration::from_millis(700));
         cluster.nodes[1].server.thaw();
         std::thread::sleep(Duration::from_millis(300));
-    }
+        is_settled(&overview(&mut conn), 2)
+    });
     cluster.wait_settled(2);
     assert_eq!(conn.cmd("DBSIZE"), Value::Int(2000));
 }

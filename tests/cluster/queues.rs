@@ -293,7 +293,7 @@ fn each_element_is_delivered_once_with_a_fixed_list() {
     });
 }
 
-/// Runs clients during faults, and returns what they have seen.
+/// Runs clients during faults, and on until enough elements are delivered. Returns what they have seen.
 pub fn record(
     coordinators: &[String],
     began: Instant,
@@ -301,6 +301,7 @@ pub fn record(
     faults: impl FnOnce() -> Vec<Death>,
 ) -> Queues {
     let (stop, elements) = (Stop::default(), Arc::default());
+    let delivered = Arc::new(AtomicU64::new(0));
     let works: [fn(&mut Client); 3] = [Client::produce, Client::consume, Client::consume_safely];
     let clients: Vec<_> = [0, 0, 0, 1, 1, 1, 1, 2, 2, 2]
         .into_iter()
@@ -314,16 +315,19 @@ pub fn record(
                 began,
                 seen: Queues::default(),
             };
-            let stop = stop.flag();
+            let (stop, delivered) = (stop.flag(), delivered.clone());
             std::thread::spawn(move || {
                 while !stop.load(Relaxed) {
                     works[work](&mut client);
+                    let is_given = client.seen.pops.last().is_some_and(|pop| pop.given.is_some());
+                    delivered.fetch_add(is_given.into(), Relaxed);
                 }
                 client.seen
             })
         })
         .collect();
     let deaths = faults();
+    wait_for("the cluster delivers", || delivered.load(Relaxed) > 500);
     drop(stop);
     let mut seen = Queues::default();
     clients.into_iter().for_each(|client| seen.add(client.join().unwrap()));
@@ -354,7 +358,7 @@ fn check(coordinators: Vec<String>, began: Instant, mut round: impl FnMut(fastra
         seen.pushes.len(),
         seen.left.len()
     );
-    assert!(given > 500, "the cluster serves, in between");
+
     let wrong = seen.check();
     assert!(
         wrong.is_empty(),

@@ -37,7 +37,9 @@ fn a_node_restarted_as_another_one_is_one_row_with_its_own_figures() {
     let join = screens.follower.control.clone();
     let next = screens.home.node_at(&addr, &[&join], &METRICS);
     let held = |member: &Member| member.server.conn().cmd("DBSIZE").int() as u64;
-    // Check from the moment at which the authority knows both nodes.
+    for coordinator in screens.coordinators() {
+        wait_for("the crash is known", || state(coordinator, &id).is_none_or(|it| it == "down"));
+    }
     let deadline = Instant::now() + EVENTUALLY;
     let mut is_over = false;
     while !is_over {

@@ -108,7 +108,9 @@ fn keep_their_turn(cx: &mut Cx) {
         let [a, b] = ["a", "b"].map(|name| format!("{{t}}{name}{round}"));
         let mut waiting = [own.server().conn(), own.server().conn()];
         for one in &mut waiting {
+            let listing = format!("CLIENT LIST ID {}", one.cmd("CLIENT ID").int());
             one.send(&format!("BLPOP {a} {b} 0"));
+            wait_for("it waits", || conn.cmd(&listing).text().contains("flags=b"));
             pause();
         }
         // Through a coordinator, the pop is usually faster than the blocked client.

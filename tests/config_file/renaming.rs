@@ -113,7 +113,7 @@ fn three_servers_form_replicate_and_fail_over() {
     let (home, hosts) = (home(), [(); 3].map(|()| own_host()));
     home.output(&["cluster", "keygen", "key"]);
     let common = format!("port {PORT}\njoin {}\nreplicas 1\nmaxmemory 200mb", hosts.join(","));
-    home.write(FILE, home.read(FILE) + &common);
+    home.write(FILE, home.read(FILE) + &common + "\nstandby-timeout 2000");
     let launched = hosts.each_ref().map(|host| {
         let args = [FILE, "--bind", host, "--dir", host, "--cluster-key-file", "key"];
         (Server::launch(&mut home.redis_server(&args)), host)

@@ -7,7 +7,7 @@ use std::time::Duration;
 #[test]
 fn a_thawed_node_does_not_execute_what_was_given_up() {
     let node = Server::node(&["--workers", "2"]);
-    let options = ["--backend-timeout-ms", "400", "--workers", "2"];
+    let options = ["--backend-timeout-ms", "1000", "--workers", "2"];
     let coordinators = [(); 2].map(|()| Server::coordinator(&[&node], &options));
     // There are more clients than workers, so that each link has requests in flight.
     let mut conns: Vec<_> =
@@ -23,7 +23,7 @@ fn a_thawed_node_does_not_execute_what_was_given_up() {
         let mut late = 0;
         for conn in &mut conns {
             let Value::Error(text) = conn.read() else { panic!("the node is frozen") };
-            late += usize::from(text.contains("did not answer within 400 ms"));
+            late += usize::from(text.contains("did not answer within 1000 ms"));
         }
         assert!(late > 0, "some were under way");
         node.thaw();

@@ -224,14 +224,16 @@ fn a_script_of_slow_commands_can_be_killed() {
 #[test]
 fn a_node_is_not_down_during_a_slow_command() {
     let node = Server::node(&["--workers", "1"]);
-    let coordinator = Server::coordinator(&[&node], &["--backend-timeout-ms", "500"]);
+    let coordinator = Server::coordinator(&[&node], &["--backend-timeout-ms", "1000"]);
     let (mut conn, mut direct) = (coordinator.conn(), node.conn());
     assert_eq!(conn.cmd("SET k 1"), ok());
-    let start = Instant::now();
-    direct.send("DEBUG SLEEP 1.5");
-    std::thread::sleep(Duration::from_millis(100));
-    assert_eq!(conn.cmd("GET k").text(), "1");
-    assert!(start.elapsed() > Duration::from_secs(1), "{:?}", start.elapsed());
+    direct.send("DEBUG SLEEP 2.5");
+    // Requests that overtake the slow command prove nothing.
+    wait_for("a request has waited for longer than the timeout", || {
+        let start = Instant::now();
+        assert_eq!(conn.cmd("GET k").text(), "1");
+        start.elapsed() > Duration::from_millis(1500)
+    });
     assert_eq!(direct.read(), ok());
 }
 

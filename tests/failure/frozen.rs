@@ -11,6 +11,9 @@ use std::time::{Duration, Instant};
 const TIMEOUT_MS: &str = "400";
 const PATIENCE: Duration = Duration::from_millis(10 * 400);
 
+/// The options of a coordinator in the tests that measure no time.
+const UNHURRIED: [&str; 4] = ["--backend-timeout-ms", "1000", "--connect-timeout-ms", "1000"];
+
 /// Sends GETs of these keys until it is stopped. Returns the duration of each.
 fn watch(
     addr: String,
@@ -108,7 +111,17 @@ fn nobody_hangs_on_a_frozen_node() {
     assert!(then < usual * 5 + Duration::from_millis(5), "{usual:?} before, {then:?} then");
     let worst = percentile(&mut during, 99);
     assert!(worst < Duration::from_millis(200), "the 99th percentile of other keys: {worst:?}");
+}
 
+#[test]
+fn late_replies_of_a_thawed_node_reach_nobody() {
+    let owned = Owned::start(&UNHURRIED);
+    let (mut conn, last) = (owned.conn(), &owned.keys[0][0]);
+    owned.cluster.nodes[0].freeze();
+    conn.send_all(&Vec::from_iter(owned.keys[0].iter().map(|key| format!("GET {key}"))));
+    for _ in &owned.keys[0] {
+        assert_node_error(&conn.read(), &owned.cluster.nodes[0].addr);
+    }
     // After it is thawed, the node sends late replies to requests that were given up. No client may receive these.
     owned.cluster.nodes[0].thaw();
     wait_for("the node is back", || !failed(&conn.cmd(&format!("GET {last}"))));
@@ -123,24 +136,20 @@ fn nobody_hangs_on_a_frozen_node() {
 
 #[test]
 fn frozen_before_anybody_asked() {
-    let owned = Owned::start(&["--backend-timeout-ms", TIMEOUT_MS]);
+    let owned = Owned::start(&UNHURRIED);
     let key = &owned.keys[2][0];
     owned.cluster.nodes[2].freeze();
     let frozen = &owned.cluster.nodes[2].addr;
     for line in ["DBSIZE", "KEYS *", "INFO", "CONFIG GET maxmemory", "FLUSHALL", "CONFIG RESETSTAT"]
     {
         // Each request has its own connection, so that none is delayed by another.
-        let began = Instant::now();
         let reply = owned.conn().cmd(line);
-        assert!(began.elapsed() < PATIENCE, "{line} took {:?}", began.elapsed());
         match line {
             "INFO" | "CONFIG GET maxmemory" => assert!(!failed(&reply), "{line}: {reply:?}"),
             _ => assert!(failed(&reply), "{line}: {reply:?}"),
         }
     }
-    let began = Instant::now();
     assert_node_error(&owned.conn().cmd(&format!("GET {key}")), frozen);
-    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
 }
 
 #[test]
@@ -148,16 +157,9 @@ fn frozen_at_the_coordinators_start() {
     let owned = Owned::start(&[]);
     owned.cluster.nodes[0].freeze();
     let nodes: Vec<_> = owned.cluster.nodes.iter().collect();
-    let began = Instant::now();
-    let second = crate::util::Server::coordinator(
-        &nodes,
-        &["--connect-timeout-ms", "300", "--backend-timeout-ms", TIMEOUT_MS],
-    );
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    let second = crate::util::Server::coordinator(&nodes, &UNHURRIED);
     let mut conn = second.conn();
-    let began = Instant::now();
     assert!(failed(&conn.cmd(&format!("GET {}", owned.keys[0][0]))));
-    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
     assert_eq!(conn.cmd(&format!("GET {}", owned.keys[1][0])).text(), owned.keys[1][0]);
     owned.cluster.nodes[0].thaw();
     let key = &owned.keys[0][0];

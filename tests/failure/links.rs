@@ -125,7 +125,7 @@ fn a_closed_connection_to_a_node_that_is_well() {
 /// If a node is lost, the values that clients have cached from it may be out of date.
 #[test]
 fn who_keeps_what_it_has_read_is_told_of_a_lost_node() {
-    let mut owned = Owned::start(&["--backend-timeout-ms", "400"]);
+    let mut owned = Owned::start(&["--backend-timeout-ms", "1000"]);
     let mut conn = owned.cluster.coordinator.conn3();
     assert_eq!(conn.cmd("CLIENT TRACKING ON"), Value::Simple("OK".into()));
     let everything = Value::Push(vec![Value::Bulk(b"invalidate".to_vec()), Value::Null]);

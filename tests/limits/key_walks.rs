@@ -1,8 +1,9 @@
 //! Commands that iterate over all keys lock no shard for long, and let the other connections of their worker continue.
 
-use crate::util::{Conn, Server, Value, ok, request, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, ok, request, wait_for};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Instant;
 
 const KEYS: usize = 150_000;
 
@@ -48,7 +49,8 @@ fn with_others(
             });
         }
         // On a busy machine, the other clients may be delayed.
-        for _ in 0..10 {
+        let began = Instant::now();
+        while !had_turns && began.elapsed() < EVENTUALLY {
             prepare(conn);
             let db = db.to_string();
             let counter: [&[&[u8]]; 2] = [&[b"SELECT", b"0"], &[b"GET", b"n"]];
@@ -58,9 +60,6 @@ fn with_others(
             let replies: Vec<Value> = (0..7).map(|_| conn.read()).collect();
             reply = replies[3].clone();
             had_turns = replies[1] != replies[5];
-            if had_turns {
-                break;
-            }
         }
         over.store(true, Relaxed);
     });

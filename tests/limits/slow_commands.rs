@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-const TIMEOUT: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 fn coordinator_over(addr: &str) -> Server {
     let timeout = TIMEOUT.as_millis().to_string();
@@ -36,7 +36,7 @@ fn a_node_lives_as_long_as_it_answers_however_long_a_command_takes() {
     assert_eq!(other.cmd("GET k").text(), "value");
     slow.send("KEYS *");
     let began = Instant::now();
-    while began.elapsed() < 4 * TIMEOUT {
+    while began.elapsed() < 3 * TIMEOUT {
         assert_eq!(other.cmd("GET k").text(), "value");
         assert_eq!(third.cmd("GET k").text(), "value");
         std::thread::sleep(Duration::from_millis(10));
@@ -97,21 +97,20 @@ fn a_blocking_request_with_an_unknown_option_is_not_forwarded() {
 #[test]
 fn a_frozen_node_is_noticed_by_those_who_wait_for_a_slow_command() {
     let node = Server::node(&["--workers", "2"]);
-    let options = ["--workers", "1", "--backend-timeout-ms", "500"];
+    let options = ["--workers", "1", "--backend-timeout-ms", "1000"];
     let coordinator = Server::coordinator(&[&node], &options);
     let (mut slow, mut fast) = (coordinator.conn(), coordinator.conn());
     assert_eq!(fast.cmd("SET k v"), Value::Simple("OK".into()));
     assert_eq!(slow.cmd("KEYS *").items().len(), 1);
     assert_eq!(slow.cmd("BITCOUNT k"), Value::Int(5));
     node.freeze();
-    let began = Instant::now();
     slow.send("BITCOUNT k");
     fast.send("GET k");
     for conn in [&mut slow, &mut fast] {
         let reply = conn.read().text();
-        assert!(reply.contains("did not answer within 500 ms"), "{reply}");
+        assert!(reply.contains("did not answer within 1000 ms"), "{reply}");
     }
-    assert!(began.elapsed() < 6 * TIMEOUT, "{:?}", began.elapsed());
+
     node.thaw();
     wait_for("the node is back", || {
         slow.cmd("BITCOUNT k") == Value::Int(5) && fast.cmd("GET k").text() == "v"

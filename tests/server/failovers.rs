@@ -184,8 +184,7 @@ fn outlast(site: &Site, flags: &str, setup: impl FnOnce(&mut Conn), faults: &[Fa
     let (seed, seconds) = seed_and_seconds(0);
     let (mut random, end) =
         (fastrand::Rng::with_seed(seed), Instant::now() + Duration::from_secs(seconds));
-    // Other tests give nodes more time than the default.
-    let flags = &format!("{flags} --backend-timeout-ms 1000 --protected-mode no");
+    let flags = &format!("{flags} {DEFAULT_TIMEOUTS} --protected-mode no");
     let mut servers = site.three(flags);
     setup(&mut servers[0].conn());
     for round in (0..).take_while(|&round| round < faults.len() || Instant::now() < end) {
@@ -305,8 +304,9 @@ fn a_node_without_a_standby_outlasts_a_lease_that_ends_before_its_reply() {
         local last = now() + 40 while now() < last do end return redis.call('incr', KEYS[1])";
     let site = Site::new();
     // One standby makes links keep records, and leaves two owners without one.
-    let starting = [(1, "1"), (2, "0"), (3, "0")]
-        .map(|(number, replicas)| site.machine(number, &format!("--replicas {replicas}")));
+    let starting = [(1, "1"), (2, "0"), (3, "0")].map(|(number, replicas)| {
+        site.machine(number, &format!("--replicas {replicas} {DEFAULT_TIMEOUTS}"))
+    });
     let servers = starting.map(Starting::ready);
     Settled::machines(3).with_standbys(1).wait(&servers);
     let (status, leader) = (site.run("cluster status @1:7379").out, site.leader());
@@ -398,8 +398,9 @@ fn a_machine_is_cut_off_from_the_leader_while_it_holds_locks() {
         for is_watching in [false, true] {
             let site = Site::with_network();
             // Locks that stay as long as other replies are held back would always exceed this threshold.
-            let flags = "--busy-reply-threshold 4700 --backend-timeout-ms 1000 --protected-mode no";
-            let _servers = site.three(flags);
+            let flags =
+                format!("--busy-reply-threshold 4700 {DEFAULT_TIMEOUTS} --protected-mode no");
+            let _servers = site.three(&flags);
             lock_from_a_machine_without_leader(&site, is_watching);
         }
     };

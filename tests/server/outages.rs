@@ -16,10 +16,12 @@ fn ask(site: &Site, number: usize, line: &str) -> Value {
 }
 
 fn start(site: &Site) -> [Server; 3] {
-    let flags = |it| format!("--metrics @{it}:9121 --protected-mode no --backend-timeout-ms 1000");
+    let flags = |it| format!("--metrics @{it}:9121 --protected-mode no {DEFAULT_TIMEOUTS}");
     let servers = [1, 2, 3].map(|it| site.machine(it, &flags(it))).map(Starting::ready);
     site.wait_even(&[1, 2, 3]);
     store(&mut servers[0].conn(), 100);
+    // On a busy machine, these writes may have cost an owner its standby.
+    site.wait_even(&[1, 2, 3]);
     servers
 }
 

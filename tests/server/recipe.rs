@@ -28,8 +28,10 @@ fn the_recipe_works_without_a_warning() {
     let line = &blocks.iter().find(|(_, code)| code.contains("larder server")).unwrap().1;
     let start = |number: usize| {
         let script = format!("exec {}", line.replace("/var/lib/larder", &number.to_string()));
-        let (server, lines) =
-            Server::launch(shell(&site, &script).env("ADDRESS", site.host(number)));
+        let mut command = shell(&site, &script);
+        // On a busy machine, an owner would warn that it has dropped its standby.
+        command.env("ADDRESS", site.host(number)).env("LARDER_STANDBY_TIMEOUT", "2000");
+        let (server, lines) = Server::launch(&mut command);
         Starting(server, lines, format!("{}:6379", site.host(number)))
     };
     let (mut servers, mut exports, mut printed) = (Vec::new(), String::new(), String::new());

@@ -99,7 +99,9 @@ fn tag_of(node: &mut Conn) -> &'static str {
 #[test]
 fn three_servers_execute_requests_for_their_own_keys_themselves() {
     let site = Site::new();
-    let (mut servers, mut node) = (site.three("--appendonly yes"), node(&site, 1));
+    // The slow script below takes longer than this timeout.
+    let mut servers = site.three("--appendonly yes --standby-timeout 1000");
+    let mut node = node(&site, 1);
     let (tag, mut conn) = (tag_of(&mut node), servers[0].conn());
     check_requests(&servers[0], &mut node, tag, &[]);
 

@@ -45,7 +45,7 @@ impl Setup {
         ];
         wait_for("the replica", || servers[0].conn().cmd("INFO").text().contains("state=online"));
         let watch = format!(
-            "sentinel monitor mymaster {master} 2\nsentinel down-after-milliseconds mymaster 1000\n\
+            "sentinel monitor mymaster {master} 2\nsentinel down-after-milliseconds mymaster 3000\n\
              sentinel failover-timeout mymaster 3000"
         );
         let sentinels =

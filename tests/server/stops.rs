@@ -143,7 +143,7 @@ fn the_health_check_holds_a_rolling_update_back() {
 
 #[test]
 fn the_last_server_to_stop_may_lose_its_disk() {
-    let (site, flags) = (Site::new(), format!("{WITH_BOTH} --resume-timeout 2"));
+    let (site, flags) = (Site::new(), format!("{WITH_BOTH} --resume-timeout 5"));
     let servers = site.three(&flags);
     let keys = fill(&servers[0]);
     servers.into_iter().for_each(stop);

@@ -13,7 +13,11 @@ fn voters(status: &Json) -> Vec<&Json> {
 fn a_cluster_grows_into_three_zones_and_loses_one() {
     let site = Site::new();
     let start = |number: usize| {
-        site.machine(number, &format!("--zone z{} --cluster-node-timeout 1500", number.div_ceil(2)))
+        let zone = number.div_ceil(2);
+        site.machine(
+            number,
+            &format!("--zone z{zone} --cluster-node-timeout 1500 {DEFAULT_TIMEOUTS}"),
+        )
     };
     let wait_safe = || {
         site.wait_even(&[1, 2, 3, 4, 5, 6]);

@@ -35,7 +35,8 @@ fn start(policy: &str, standbys: usize) -> (Cluster, Vec<Disk>) {
     let disks: Vec<Disk> = (0..MACHINES + standbys).map(|_| Disk::new()).collect();
     let node = |(at, disk): (usize, &Disk)| {
         let line = format!(
-            "--appendonly yes --appendfsync {policy} --auto-aof-rewrite-min-size 100kb --zone z{}",
+            "--appendonly yes --appendfsync {policy} --auto-aof-rewrite-min-size 100kb --zone z{} \
+             --standby-timeout 8000",
             at % MACHINES
         );
         let flags: Vec<&str> =
@@ -46,7 +47,7 @@ fn start(policy: &str, standbys: usize) -> (Cluster, Vec<Disk>) {
     let nodes = disks.iter().enumerate().map(node).collect();
     let cluster = Cluster { coordinators, nodes, home };
     cluster.wait_settled_with_standbys(MACHINES, standbys);
-    cluster.wait_for_silent_nodes(2000);
+
     cluster.store_small_keys(KEYS);
     let synced = cluster.conn().cmd(&format!("WAITAOF 1 {} 0", standbys.min(1)));
     assert_eq!(synced.items(), [Value::Int(1), Value::Int(standbys.min(1) as i64)]);
@@ -91,6 +92,9 @@ fn history(
     let (mut random, standbys) = (fastrand::Rng::with_seed(seed), disks.len() - MACHINES);
     for (round, plot) in plots.enumerate() {
         cluster.wait_settled_with_standbys(MACHINES, standbys);
+        if plot == Plot::Loss {
+            cluster.wait_for_silent_nodes(2000);
+        }
         let transfers = Transfers::begin(&cluster.authority().server);
         await_progress(&mut cluster.conn());
         let owner = pairs(&cluster).first().map_or(round % MACHINES, |pair| pair.0);

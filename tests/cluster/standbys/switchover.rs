@@ -9,9 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Starts pairs whose coordinator does not take a busy machine for a failure.
 pub fn patient(nodes: usize) -> Cluster {
-    let cluster = start(nodes);
-    assert_eq!(cluster.conn().cmd("CONFIG SET backend-timeout-ms 8000"), ok());
-    cluster
+    start(nodes).patient()
 }
 
 /// Makes the standby of a node take over, and returns it.
@@ -26,7 +24,7 @@ pub fn switch(cluster: &Cluster, owner: usize) -> usize {
 
 #[test]
 fn roles_change_without_an_error() {
-    let mut cluster = patient(2);
+    let mut cluster = patient(2).with_patient_owners();
     cluster.store_small_keys(1000);
     let counters = Counters::start(cluster.conn());
     let standby = switch(&cluster, 0);
@@ -45,7 +43,7 @@ fn roles_change_without_an_error() {
 
 #[test]
 fn the_former_owner_is_in_sync_without_a_copy() {
-    let mut cluster = patient(1);
+    let mut cluster = patient(1).with_patient_owners();
     cluster.store_small_keys(1000);
     let expiring = b"for i = 1, 3000 do redis.call('SET', 'e' .. i, 1, 'PX', i) end return 1";
     assert_eq!(cluster.conn().args(&[b"EVAL", expiring, b"0"]).int(), 1);
@@ -70,7 +68,7 @@ fn the_former_owner_is_in_sync_without_a_copy() {
 fn a_script_across_nodes_outlasts_a_switchover() {
     const SCRIPT: &[u8] =
         b"for i = 1, 50 do redis.call('INCR', 'n' .. i) end return redis.call('GET', 'n1')";
-    let cluster = patient(2);
+    let cluster = patient(2).with_patient_owners();
     let (stop, mut conn) = (Stop::default(), cluster.conn());
     let is_stopped = stop.flag();
     let client = std::thread::spawn(move || {
