@@ -7,6 +7,7 @@
 mod backend;
 pub mod busy;
 mod conn;
+mod executables;
 pub mod fills;
 pub mod http;
 mod keys;
@@ -19,6 +20,7 @@ mod value;
 
 pub use backend::backend;
 pub use conn::{Conn, request};
+pub use executables::{executable, preload_library};
 pub use keys::keys;
 pub use login::{introduce, prove};
 pub use ports::{free_addr, free_port, free_ports};

@@ -5,9 +5,9 @@ use super::harness::{Cluster, Home, cluster_command};
 use super::load::{Load, Target};
 use super::losses::Losses;
 use super::standbys::{add_standby, wait_in_sync};
-use crate::util::{Settled, wait_for};
+use crate::util::{Settled, executable, preload_library, wait_for};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -58,23 +58,27 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     load.stop().check(6, &Losses::default());
 }
 
-/// Returns a program that starts members with `slow_sync.c`.
-pub fn slow_program(directory: &std::path::Path, larder: &str) -> String {
-    let [library, flag, program] =
-        ["slow_sync.so", "slow", "larder"].map(|name| directory.join(name).display().to_string());
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/slow_sync.c");
-    let built = Command::new("cc").args(["-shared", "-fPIC", "-o", &library, source]).output();
-    assert!(built.as_ref().unwrap().status.success(), "{built:?}");
-    let line = format!("LD_PRELOAD={library} TEST_SLOW_SYNC={flag} exec {larder} \"$@\"");
-    std::fs::write(&program, format!("#!/bin/sh\n{line}\n")).unwrap();
-    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
-    program
+/// Returns a program that starts members with `slow_sync.c`. The file `slow` in this directory turns that on.
+pub fn slow_program(directory: &Path) -> String {
+    let script = format!(
+        "#!/bin/sh\nLD_PRELOAD='{}' TEST_SLOW_SYNC=\"${{0%/*}}/slow\" exec '{}' \"$@\"\n",
+        preload_library("cluster/slow_sync.c").display(),
+        env!("CARGO_BIN_EXE_larder"),
+    );
+    let script = executable("slow-larder", |path| {
+        std::fs::write(path, script).unwrap();
+        std::fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap();
+    });
+    // The script finds the directory by the path of this link.
+    let link = directory.join("larder");
+    std::os::unix::fs::symlink(script, &link).unwrap();
+    link.display().to_string()
 }
 
 #[test]
 fn slow_disks_stop_only_changes() {
     let mut home = Home::new();
-    let slow = slow_program(home.path("").as_ref(), &home.program);
+    let slow = slow_program(home.dir.path());
     let usual = std::mem::replace(&mut home.program, slow);
     let mut coordinators = vec![home.coordinator(&[], &[])];
     let join = coordinators[0].control.clone();

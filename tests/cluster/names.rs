@@ -2,9 +2,10 @@
 //! DNS. Their resolver is `resolver.c`.
 
 use super::harness::{Home, cluster_status, wait_settled};
-use crate::util::{Server, Settled, Value, free_port, larder_of, ok, wait_for, wait_ok};
-use std::path::Path;
-use std::process::Command;
+use crate::util::{
+    Server, Settled, Value, free_port, larder_of, ok, preload_library, wait_for, wait_ok,
+};
+use std::path::{Path, PathBuf};
 
 const KEYS: i64 = 100;
 /// A lookup that takes longer than any test.
@@ -13,18 +14,15 @@ const HANGS_MS: u32 = 600_000;
 /// Machines with names. Each has an address `127.0.0.NUMBER`, and all use the same ports.
 struct Site {
     home: Home,
+    resolver: PathBuf,
     port: u16,
     control: u16,
 }
 
 impl Site {
     fn new() -> Site {
-        let home = Home::new();
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/resolver.c");
-        let args = ["-shared", "-fPIC", "-o", &home.path("resolver.so"), source, "-ldl"];
-        let built = Command::new("cc").args(args).output().unwrap();
-        assert!(built.status.success(), "{built:?}");
-        Site { home, port: free_port(), control: free_port() }
+        let resolver = preload_library("cluster/resolver.c");
+        Site { home: Home::new(), resolver, port: free_port(), control: free_port() }
     }
 
     fn publish(&self, name: &str, number: u8, delay_ms: u32) {
@@ -44,7 +42,7 @@ impl Site {
     fn server(&self, role: &str, number: u8, args: &[&str]) -> Server {
         let addr = format!("127.0.0.{number}:{}", self.port);
         let mut command = larder_of(&self.home.program, &[&[role, &addr], args].concat());
-        command.env("LD_PRELOAD", self.home.path("resolver.so"));
+        command.env("LD_PRELOAD", &self.resolver);
         command.env("TEST_NAMES", self.home.dir.path());
         match role {
             "node" => command.args(["--maxmemory", "100mb", "--drain-timeout", "60"]),

@@ -44,7 +44,7 @@ fn standbys_take_over_from_a_full_disk() {
 fn standbys_take_over_from_a_disk_that_hangs() {
     let mut site = Site::new();
     let others = [2, 3].map(|number| site.machine(number, "--appendonly yes"));
-    site.program = crate::cluster::disks::slow_program(&site.path(""), &site.program);
+    site.program = crate::cluster::disks::slow_program(&site.path(""));
     let first = site.machine(1, "--appendonly yes").ready();
     let _others = others.map(Starting::ready);
     site.wait_even(&[1, 2, 3]);

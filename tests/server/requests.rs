@@ -179,7 +179,7 @@ fn check_reads(site: &Site, server: &Server, tags: &[&str], write: &str, spares_
 #[test]
 fn a_read_waits_only_for_the_sync_of_its_own_keys() {
     let mut site = Site::new();
-    site.program = crate::cluster::disks::slow_program(&site.path(""), &site.program);
+    site.program = crate::cluster::disks::slow_program(&site.path(""));
     let server = site.alone("--dir data --appendonly yes --appendfsync always");
     for write in ["INCR changed", "DEL changed", "PEXPIRE changed 1", "RENAME changed new"] {
         check_reads(&site, &server, &[""], write, true);
@@ -191,7 +191,7 @@ fn a_read_waits_only_for_the_sync_of_its_own_keys() {
 fn three_servers_let_reads_pass_the_writes_of_other_keys() {
     let (mut site, flags) = (Site::new(), "--appendonly yes --appendfsync always");
     let others = [2, 3].map(|number| site.machine(number, flags));
-    site.program = crate::cluster::disks::slow_program(&site.path(""), &site.program);
+    site.program = crate::cluster::disks::slow_program(&site.path(""));
     let first = site.machine(1, flags).ready();
     let others = others.map(Starting::ready);
     site.wait_even(&[1, 2, 3]);

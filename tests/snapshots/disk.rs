@@ -1,12 +1,11 @@
 //! A disk that loses what was not synced. A kill leaves the page cache, so `power.c` records the syncs.
 
 use super::{Directory, LOG};
-use crate::util::Server;
+use crate::util::{Server, preload_library};
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::process::Command;
 
 const PAGE: usize = 4096;
 
@@ -14,15 +13,14 @@ const PAGE: usize = 4096;
 pub struct Disk {
     pub directory: Directory,
     home: tempfile::TempDir,
+    library: PathBuf,
 }
 
 impl Disk {
     pub fn new() -> Self {
-        let disk = Disk { directory: Directory::new(), home: tempfile::tempdir().unwrap() };
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/snapshots/power.c");
-        let mut cc = Command::new("cc");
-        let built = cc.args(["-shared", "-fPIC", "-o", "power.so", source]).current_dir(&disk.home);
-        assert!(built.status().unwrap().success());
+        let library = preload_library("snapshots/power.c");
+        let disk =
+            Disk { directory: Directory::new(), home: tempfile::tempdir().unwrap(), library };
         fs::create_dir(&disk.directory.path).unwrap();
         disk
     }
@@ -38,7 +36,7 @@ impl Disk {
 
     /// Returns the variables with which a node must start.
     pub fn environment(&self) -> Vec<(&'static str, PathBuf)> {
-        let (library, directory) = (self.path("power.so"), self.directory.file(""));
+        let (library, directory) = (self.library.clone(), self.directory.file(""));
         vec![("LD_PRELOAD", library), ("TEST_DISK", self.path("")), ("TEST_DIRECTORY", directory)]
     }
 

@@ -54,7 +54,7 @@ fn a_thawed_owner_gives_up_its_keys_and_clients() {
 #[test]
 fn a_thawed_standby_drops_its_keys_if_a_copy_has_served_in_its_place() {
     let mut home = Home::new();
-    home.program = slow_program(home.path("").as_ref(), &home.program);
+    home.program = slow_program(home.dir.path());
     let mut cluster = Cluster::start_in(home, 1, 0);
     add_standby(&mut cluster, &[]);
     standby_of(&cluster, 0);
