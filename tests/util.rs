@@ -7,20 +7,24 @@
 mod backend;
 pub mod busy;
 mod conn;
+mod executables;
 pub mod fills;
 pub mod http;
 mod keys;
 mod login;
 mod ports;
 pub mod prometheus;
+mod settled;
 pub mod terminal;
 mod value;
 
 pub use backend::backend;
 pub use conn::{Conn, request};
+pub use executables::{executable, preload_library};
 pub use keys::keys;
 pub use login::{introduce, prove};
 pub use ports::{free_addr, free_port, free_ports};
+pub use settled::{Settled, ask_overview};
 pub use value::{NOISE, Value, noise, ok};
 
 use std::io::{BufRead, BufReader, Read};
@@ -29,8 +33,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// Maximum time for a server to become ready.
-const START_LIMIT: Duration = Duration::from_secs(20);
+/// The limit for all that must happen eventually. Only a failing test waits this long, so it allows for a busy machine.
+pub const EVENTUALLY: Duration = Duration::from_secs(60);
 /// Long timeouts for nodes.
 const PATIENT: [(&str, &str); 2] =
     [("LARDER_BACKEND_TIMEOUT_MS", "8000"), ("LARDER_CONNECT_TIMEOUT_MS", "4000")];
@@ -160,7 +164,7 @@ impl Server {
         let (mut server, lines) = Server::launch(&mut command);
         drop(lines);
         server.set_addr(addr.to_owned());
-        wait_for(&format!("{command:?} listens"), START_LIMIT, || {
+        wait_for(&format!("{command:?} listens"), || {
             assert!(server.alive(), "{command:?} ended:\n{}", server.stderr());
             std::net::TcpStream::connect(addr).is_ok()
         });
@@ -247,7 +251,7 @@ impl Server {
         lines: &Receiver<String>,
         ready: impl Fn(&str) -> bool,
     ) -> Result<(), &'static str> {
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + EVENTUALLY;
         loop {
             match lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) => {
@@ -307,7 +311,7 @@ impl Server {
     pub fn freeze(&self) {
         self.signal("STOP");
         // One thread handles the signal and stops the others. On a busy machine, these may continue for a while.
-        wait_for("all threads are stopped", Duration::from_secs(10), || {
+        wait_for("all threads are stopped", || {
             let tasks = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
             tasks.into_iter().flatten().flatten().all(|task| {
                 let stat = std::fs::read_to_string(task.path().join("stat")).unwrap_or_default();
@@ -330,14 +334,19 @@ impl Server {
         assert!(status.expect("kill is there").success(), "kill -{name} failed");
     }
 
-    /// Sends SIGTERM and returns the exit status. Panics if the process has not ended after 10 s.
+    /// Sends SIGTERM and returns the exit status.
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal("TERM");
-        self.wait_exit(Duration::from_secs(10))
+        self.wait_exit()
     }
 
-    /// Waits until the process has ended. Panics after the time limit.
-    pub fn wait_exit(&mut self, limit: Duration) -> ExitStatus {
+    /// Waits until the process has ended.
+    pub fn wait_exit(&mut self) -> ExitStatus {
+        self.wait_exit_within(EVENTUALLY)
+    }
+
+    /// Does the same with another limit, for a test that is about this time.
+    pub fn wait_exit_within(&mut self, limit: Duration) -> ExitStatus {
         let deadline = Instant::now() + limit;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
@@ -363,10 +372,18 @@ impl Server {
     /// Returns the whole log of a process that has ended.
     pub fn last_words(&self) -> String {
         // The thread that reads the log ends with the process, and drops its reference.
-        wait_for("the log is read", Duration::from_secs(10), || {
-            Arc::strong_count(&self.logged) == 1
-        });
+        wait_for("the log is read", || Arc::strong_count(&self.logged) == 1);
         self.stderr()
+    }
+
+    /// Waits until a line with all these words is logged.
+    #[track_caller]
+    pub fn wait_logged(&self, words: &[&str]) {
+        wait_ok(|| {
+            let log = self.stderr();
+            let is_logged = log.lines().any(|line| words.iter().all(|word| line.contains(word)));
+            is_logged.then_some(()).ok_or_else(|| format!("no line with {words:?} in:\n{log}"))
+        });
     }
 
     /// Returns its log so far.
@@ -401,11 +418,31 @@ pub fn larder_of(program: &str, args: &[&str]) -> Command {
     command
 }
 
-/// Polls every 5 ms until `f` returns true. Panics with `what` after the timeout.
-pub fn wait_for(what: &str, timeout: Duration, mut f: impl FnMut() -> bool) {
-    let deadline = Instant::now() + timeout;
-    while !f() {
-        assert!(Instant::now() < deadline, "waited {timeout:?} in vain for: {what}");
+/// Polls every 5 ms until a condition holds. Panics with `what` after [`EVENTUALLY`].
+#[track_caller]
+pub fn wait_for(what: &str, holds: impl FnMut() -> bool) {
+    wait_within(what, EVENTUALLY, holds);
+}
+
+/// Does the same with another limit, for a test that is about this time.
+#[track_caller]
+pub fn wait_within(what: &str, limit: Duration, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + limit;
+    while !holds() {
+        assert!(Instant::now() < deadline, "waited {limit:?} in vain for: {what}");
         std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// Repeats an attempt every 20 ms until it succeeds. Panics with its last error after [`EVENTUALLY`].
+#[track_caller]
+pub fn wait_ok<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + EVENTUALLY;
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(why) => assert!(Instant::now() < deadline, "after {EVENTUALLY:?}: {why}"),
+        }
+        std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -5,9 +5,9 @@ use super::harness::{Cluster, Home, cluster_command};
 use super::load::{Load, Target};
 use super::losses::Losses;
 use super::standbys::{add_standby, wait_in_sync};
-use crate::util::wait_for;
+use crate::util::{Settled, executable, preload_library, wait_for};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -27,7 +27,6 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     assert!(cluster.home.use_small_disks(), "mounts are not permitted");
     cluster.coordinators.push(cluster.home.coordinator(&[&join], &[]));
     cluster.wait_settled(2);
-    wait_voters(&cluster, 3, None);
     let addr = cluster.coordinators[2].server.addr.clone();
     cluster_command(&["voters", "promote", &addr, &addr]);
     assert_eq!(wait_voters(&cluster, 3, None), 2);
@@ -42,7 +41,7 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     cluster.add_node();
     // These may still fit into the last block of its log, so it gets more to write.
     let (leader, mut length) = (&cluster.coordinators[2].server, 1000);
-    wait_for("its log needs another block", Duration::from_secs(30), || {
+    wait_for("its log needs another block", || {
         length += 1;
         let mut conn = leader.conn();
         conn.send(&format!("CONFIG SET slowlog-max-len {length}"));
@@ -50,7 +49,8 @@ fn a_leader_with_a_full_disk_costs_no_write() {
         leader.stderr().contains("No space left")
     });
     cluster.coordinators[2].wait_logged(&["ERROR", "cannot use its log", "No space left"]);
-    cluster.wait_settled(3);
+    Settled { voters: 2, ..Settled::owners(3) }
+        .wait(cluster.coordinators.iter().map(|one| &one.server));
     assert_ne!(wait_voters(&cluster, 2, Some(2)), 2);
 
     std::fs::remove_file(filler).unwrap();
@@ -58,23 +58,27 @@ fn a_leader_with_a_full_disk_costs_no_write() {
     load.stop().check(6, &Losses::default());
 }
 
-/// Returns a program that starts members with `slow_sync.c`.
-pub fn slow_program(directory: &std::path::Path, larder: &str) -> String {
-    let [library, flag, program] =
-        ["slow_sync.so", "slow", "larder"].map(|name| directory.join(name).display().to_string());
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/slow_sync.c");
-    let built = Command::new("cc").args(["-shared", "-fPIC", "-o", &library, source]).output();
-    assert!(built.as_ref().unwrap().status.success(), "{built:?}");
-    let line = format!("LD_PRELOAD={library} TEST_SLOW_SYNC={flag} exec {larder} \"$@\"");
-    std::fs::write(&program, format!("#!/bin/sh\n{line}\n")).unwrap();
-    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
-    program
+/// Returns a program that starts members with `slow_sync.c`. The file `slow` in this directory turns that on.
+pub fn slow_program(directory: &Path) -> String {
+    let script = format!(
+        "#!/bin/sh\nLD_PRELOAD='{}' TEST_SLOW_SYNC=\"${{0%/*}}/slow\" exec '{}' \"$@\"\n",
+        preload_library("cluster/slow_sync.c").display(),
+        env!("CARGO_BIN_EXE_larder"),
+    );
+    let script = executable("slow-larder", |path| {
+        std::fs::write(path, script).unwrap();
+        std::fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap();
+    });
+    // The script finds the directory by the path of this link.
+    let link = directory.join("larder");
+    std::os::unix::fs::symlink(script, &link).unwrap();
+    link.display().to_string()
 }
 
 #[test]
 fn slow_disks_stop_only_changes() {
     let mut home = Home::new();
-    let slow = slow_program(home.path("").as_ref(), &home.program);
+    let slow = slow_program(home.dir.path());
     let usual = std::mem::replace(&mut home.program, slow);
     let mut coordinators = vec![home.coordinator(&[], &[])];
     let join = coordinators[0].control.clone();
@@ -93,7 +97,7 @@ fn slow_disks_stop_only_changes() {
     cluster.nodes[restarted].server.kill();
     cluster.nodes[restarted].restart();
     let (mut conn, standby) = (cluster.conn(), cluster.nodes[restarted].server.addr.clone());
-    wait_for("the standby is in sync again", Duration::from_secs(60), || {
+    wait_for("the standby is in sync again", || {
         assert_eq!(
             conn.cmd(&format!("APPEND {key} \"\"")).int() as usize,
             key.len() - "small:".len()

@@ -7,10 +7,11 @@
 //! faults. What the clients do between them depends on the machine, too.
 
 use super::group::{knows_voters, wait_voters};
-use super::harness::{AGREE, Cluster, Home, Member, wait_settled_for};
+use super::harness::{Cluster, Home, Member};
 use super::history::{Loss, now};
 use super::load::{KEYS, List, Load, Target, seed_and_seconds};
 use super::losses::{Losses, TIMEOUT_MS, unserved};
+use crate::util::Settled;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -20,10 +21,6 @@ pub const VOTERS: usize = 3;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How long clients continue after all faults have been repaired.
 const AFTERWARDS: Duration = Duration::from_secs(3);
-/// Maximum time for a cluster to recover from many faults, on a busy machine.
-const SETTLE: Duration = AGREE.saturating_mul(3);
-/// Maximum time for a member to leave, on a busy machine.
-const LEAVE: Duration = Duration::from_secs(30);
 /// Minimum and maximum number of nodes.
 const NODES: std::ops::RangeInclusive<usize> = 2..=5;
 /// Maximum number of coordinators, if they may join and leave.
@@ -80,9 +77,7 @@ impl Faults {
         let mut cluster = Cluster::start_in(home, 3, coordinators - 1);
         cluster.wait_for_silent_nodes(TIMEOUT_MS);
         let is_group = coordinators >= VOTERS;
-        if is_group {
-            wait_voters(&cluster, VOTERS, None);
-        }
+
         let well = |member| Patient { member, repair: None };
         let nodes: Vec<Patient> = cluster.nodes.drain(..).map(well).collect();
         let coordinators: Vec<Patient> = cluster.coordinators.drain(..).map(well).collect();
@@ -235,7 +230,7 @@ impl Faults {
                 Repair::Thaw => patient.member.server.thaw(),
                 Repair::Restart if !all && patient.member.server.alive() => continue,
                 Repair::Restart | Repair::Rejoin => {
-                    patient.member.server.wait_exit(AGREE);
+                    patient.member.server.wait_exit();
                     self.losses
                         .read_log(&patient.member.server.addr, &patient.member.server.last_words());
                     if repair == Repair::Rejoin {
@@ -272,7 +267,7 @@ impl Faults {
             let is_leaving = matches!(node.repair, Some((Repair::Reap, _)));
             if is_leaving && all {
                 // Other faults may cost it keys. The history says whether they excuse that.
-                let has_left = node.member.server.wait_exit(LEAVE).success();
+                let has_left = node.member.server.wait_exit().success();
                 let log = node.member.server.last_words();
                 assert_eq!(has_left, !log.contains("but keys were lost"), "{log}");
             }
@@ -299,7 +294,7 @@ impl Faults {
         let Some(number) = self.coordinators.iter().position(is_due) else { return };
         let server = &mut self.coordinators[number].member.server;
         if all {
-            assert!(server.wait_exit(LEAVE).success(), "{}", server.stderr());
+            assert!(server.wait_exit().success(), "{}", server.stderr());
         }
         let has_ended = !server.alive();
         let mut others = self.coordinators.iter().filter(|one| one.repair.is_none());
@@ -331,12 +326,10 @@ impl Faults {
     }
 
     pub fn wait_settled(&self) {
-        let nodes = self.nodes.len();
-        let settled = Instant::now();
-        for coordinator in &self.coordinators {
-            wait_settled_for(&coordinator.member.server, nodes, SETTLE);
-        }
-        println!("settled after {:?}, at most {SETTLE:?}", settled.elapsed());
+        let began = Instant::now();
+        let settled = Settled::owners(self.nodes.len()).with_coordinators(self.coordinators.len());
+        settled.wait(self.coordinators.iter().map(|one| &one.member.server));
+        println!("settled after {:?}", began.elapsed());
     }
 
     /// Returns what the faults explain.

@@ -1,7 +1,6 @@
 //! Coordinators with the same `--join` found one cluster, and never a second one.
 
-use super::group::wait_voters;
-use super::harness::{AGREE, Cluster, Home, Member, cluster_status};
+use super::harness::{Cluster, Home, Member, cluster_status};
 use super::metadata::ask;
 use super::screens::{METRICS, page, wait_code};
 use crate::tools::failed;
@@ -28,7 +27,6 @@ fn start(flags: &[&str]) -> Cluster {
     let coordinators = (0..3).map(|at| home.coordinator_at(join[at], &join, flags[at])).collect();
     let cluster = Cluster { coordinators, nodes, home };
     cluster.wait_settled(3);
-    wait_voters(&cluster, 3, None);
     cluster.store_small_keys(KEYS);
     cluster
 }
@@ -56,7 +54,7 @@ fn nothing_is_founded_before_all_agree() {
     let [second, first] = [1, 0].map(|at| home.coordinator_at(join[at], &join, &[]));
     let other_list = home.coordinator_at(join[2], &[join[0], join[2]], &[]);
     let why = format!("waits for the coordinators at {}:", join[2]);
-    wait_for("the status says why", AGREE, || {
+    wait_for("the status says why", || {
         cluster_status(&first.server.addr).1.replace('\n', " ").contains(&why)
     });
     std::thread::sleep(SILENCE);
@@ -65,7 +63,6 @@ fn nothing_is_founded_before_all_agree() {
     let third = home.coordinator_at(join[2], &[join[2], join[1], join[0]], &[]);
     let cluster = Cluster { coordinators: vec![first, second, third], nodes: vec![node], home };
     cluster.wait_settled(1);
-    wait_voters(&cluster, 3, None);
 }
 
 #[test]
@@ -77,7 +74,6 @@ fn a_founder_with_a_new_disk_waits_for_the_others() {
         assert_eq!(page(cluster.authority(), "/healthz").status, 503);
     });
     cluster.wait_settled(3);
-    wait_voters(&cluster, 3, None);
     cluster.assert_small_keys(KEYS);
 }
 
@@ -87,7 +83,7 @@ fn nodes_join_a_cluster_that_was_founded_anew() {
     let join = cluster.coordinators.iter().map(|one| one.control.as_str()).collect::<Vec<_>>();
     let retired = cluster.home.coordinator(&join, &[]);
     let remembered = format!("{}/coordinators.json", cluster.nodes[0].data);
-    wait_for("a node remembers it", AGREE, || {
+    wait_for("a node remembers it", || {
         std::fs::read_to_string(&remembered).is_ok_and(|text| text.contains(&retired.control))
     });
     cluster.nodes.iter_mut().chain(&mut cluster.coordinators).for_each(|one| one.server.kill());
@@ -105,8 +101,8 @@ fn a_second_cluster_by_authority_stops_serving_on_contact() {
     for is_restarted in [false, true] {
         let second = cluster.authority();
         second.wait_logged(&["ERROR", "has founded a second cluster", "Leave those running"]);
-        wait_for("it serves nothing", AGREE, || failed(&cluster.conn().cmd("GET small:1")));
-        wait_for("nor does its node", AGREE, || {
+        wait_for("it serves nothing", || failed(&cluster.conn().cmd("GET small:1")));
+        wait_for("nor does its node", || {
             // If the node's lease ends between a request and the reply, the node closes the connection.
             ask(&cluster.nodes[0].server, &["GET small:1"]).is_some_and(|reply| failed(&reply))
         });

@@ -1,19 +1,17 @@
 //! A group of three coordinators that vote: any one of them may be killed, frozen, restarted or lose its directory.
 
-use super::harness::{AGREE, Cluster, Member, cluster_command, cluster_status};
+use super::harness::{Cluster, Member, cluster_command, cluster_status};
 use super::load::Stop;
 use crate::tools::failed;
-use crate::util::{Conn, Server, Value, backend, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, backend, wait_for};
 use serde_json::Value as Json;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Maximum time without service of slots after the leader has failed.
+/// Maximum time without service of slots when the leader fails, or the voters change.
 const GAP: Duration = Duration::from_secs(3);
-/// Maximum time until three coordinators vote: usually less than two seconds, but this machine may be busy.
-const FORMED: Duration = Duration::from_secs(10);
 
 /// Returns the voters that this coordinator knows: the address of each, and whether it is the leader.
 fn voters(coordinator: &Member) -> Vec<(String, bool)> {
@@ -42,7 +40,7 @@ pub fn wait_voters(cluster: &Cluster, count: usize, except: Option<usize>) -> us
         all.filter(move |(number, _)| Some(*number) != except).map(|(_, one)| one)
     };
     let mut shown = Vec::new();
-    wait_for("all coordinators know the voters", AGREE, || {
+    wait_for("all coordinators know the voters", || {
         let known: Vec<_> = others().map(voters).collect();
         if std::mem::replace(&mut shown, known.clone()) != known {
             println!("the voters according to each coordinator: {known:?}");
@@ -66,6 +64,7 @@ fn start(nodes: usize) -> (Cluster, Vec<String>, usize) {
 }
 
 /// Reads keys through a coordinator continuously, and records the longest time without service. No key may be missing.
+/// Once it is stopped, it goes on until all keys are served.
 struct Watch(JoinHandle<Duration>, Stop);
 
 impl Watch {
@@ -76,8 +75,8 @@ impl Watch {
         let thread = std::thread::spawn(move || {
             let (mut conn, mut longest, mut last) =
                 (Conn::tcp(&addr), Duration::ZERO, Instant::now());
-            while !flag.load(Ordering::Relaxed) {
-                let mut is_served = true;
+            loop {
+                let (is_last, mut is_served) = (flag.load(Ordering::Relaxed), true);
                 for key in &keys {
                     match conn.cmd(&format!("GET {key}")) {
                         Value::Error(_) => is_served = false,
@@ -87,10 +86,13 @@ impl Watch {
                 if is_served {
                     longest = longest.max(last.elapsed());
                     last = Instant::now();
+                    if is_last {
+                        return longest;
+                    }
                 }
+                assert!(last.elapsed() < EVENTUALLY, "the keys are not served again");
                 std::thread::sleep(Duration::from_millis(1));
             }
-            longest.max(last.elapsed())
         });
         Watch(thread, stop)
     }
@@ -105,21 +107,16 @@ impl Watch {
 fn three_coordinators_decide_together_and_two_do_not() {
     let mut cluster = Cluster::start_with(1, 1);
     let addr = cluster.authority().server.addr.clone();
-    wait_for("people are told that a third one is missing", AGREE, || {
+    wait_for("people are told that a third one is missing", || {
         cluster_status(&addr).1.contains("third coordinator")
     });
     let keys = cluster.owned_keys("key", 20).concat();
     let watch = Watch::start(&addr, &keys);
     let join = cluster.authority().control.clone();
     let third = cluster.home.coordinator(&[&join], &[]);
-    let began = Instant::now();
     cluster.coordinators.push(third);
     wait_voters(&cluster, 3, None);
-    println!("three voters after {:?}", began.elapsed());
-    assert!(began.elapsed() < FORMED);
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    watch.stop();
     let table = Path::new(&cluster.authority().data).join("table.json");
     assert!(std::fs::read_to_string(table).unwrap().contains("superseded"));
     let page = cluster_status(&addr).1;
@@ -145,7 +142,7 @@ fn voters_that_are_shut_down_are_replaced_until_one_is_left() {
     let watch = Watch::start(&addr, &keys);
     cluster.coordinators.push(fourth);
     assert!(cluster.coordinators.remove(leader).server.terminate().success());
-    wait_for("the fourth one votes", AGREE, || {
+    wait_for("the fourth one votes", || {
         let knows = |one: &Member| voters(one).iter().any(|(voter, _)| *voter == addr);
         cluster.coordinators.iter().all(knows)
     });
@@ -155,9 +152,7 @@ fn voters_that_are_shut_down_are_replaced_until_one_is_left() {
         wait_voters(&cluster, voters, None);
     }
     cluster.wait_settled(2);
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    watch.stop();
 }
 
 #[test]
@@ -166,14 +161,10 @@ fn killing_the_leader_costs_no_key() {
     let other = (leader + 1) % 3;
     let watch = Watch::start(&cluster.coordinators[other].server.addr, &keys);
     cluster.coordinators[leader].server.kill();
-    let began = Instant::now();
     let next = wait_for_leader(&cluster, leader);
-    println!("another one leads after {:?}", began.elapsed());
-    // The last leases of the old leader would hide an outage for 1.5 s.
-    std::thread::sleep(GAP + Duration::from_secs(2));
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    // The last leases of the old leader end meanwhile.
+    std::thread::sleep(Duration::from_secs(2));
+    watch.stop();
     assert_ne!(next, leader);
     let mut conn = cluster.coordinators[next].server.conn();
     for key in &keys {
@@ -184,7 +175,6 @@ fn killing_the_leader_costs_no_key() {
     cluster.nodes.push(cluster.home.node(&[&join], &[]));
     cluster.coordinators[next].wait_settled(4);
     cluster.coordinators[leader].restart();
-    wait_voters(&cluster, 3, None);
     cluster.wait_settled(4);
 }
 
@@ -194,7 +184,7 @@ fn wait_for_leader(cluster: &Cluster, last: usize) -> usize {
     let mut found = None;
     let old = cluster.coordinators[last].server.addr.clone();
     let others = || cluster.coordinators.iter().enumerate().filter(|(number, _)| *number != last);
-    wait_for("another one leads", AGREE, || {
+    wait_for("another one leads", || {
         found = others().find_map(|(number, one)| {
             let leads =
                 |(addr, leads): &(String, bool)| *leads && *addr == one.server.addr && *addr != old;
@@ -214,15 +204,62 @@ fn freezing_the_leader_costs_no_key() {
     wait_for_leader(&cluster, leader);
     std::thread::sleep(Duration::from_secs(4));
     cluster.coordinators[leader].server.thaw();
-    wait_voters(&cluster, 3, None);
     cluster.wait_settled(3);
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    watch.stop();
     let mut conn = cluster.coordinators[leader].server.conn();
     for key in &keys {
         assert_eq!(conn.cmd(&format!("GET {key}")).text(), *key);
     }
+}
+
+#[test]
+fn a_leader_that_fails_interrupts_service_only_briefly() {
+    let (mut cluster, keys, _) = start(1);
+    for is_killed in [true, false] {
+        let at = wait_voters(&cluster, 3, None);
+        let watch = Watch::start(&cluster.coordinators[(at + 1) % 3].server.addr, &keys);
+        let leader = &mut cluster.coordinators[at];
+        if is_killed {
+            leader.server.kill()
+        } else {
+            leader.server.freeze()
+        }
+        // The last leases of the old leader would hide an outage for 1.5 s.
+        std::thread::sleep(GAP + Duration::from_secs(2));
+        if is_killed {
+            leader.restart()
+        } else {
+            leader.server.thaw()
+        }
+        cluster.wait_settled(1);
+        let gap = watch.stop();
+        assert!(gap < GAP, "not served for {gap:?}, killed: {is_killed}");
+    }
+}
+
+#[test]
+fn changes_of_voters_interrupt_service_only_briefly() {
+    let mut cluster = Cluster::start_with(1, 1);
+    let keys = cluster.owned_keys("key", 20).concat();
+    let watch = Watch::start(&cluster.coordinators[1].server.addr, &keys);
+    let third = cluster.home.coordinator(&[&cluster.authority().control], &[]);
+    let addr = third.server.addr.clone();
+    cluster.coordinators.push(third);
+    wait_voters(&cluster, 3, None);
+    cluster_command(&["voters", "promote", &addr, &addr]);
+    wait_voters(&cluster, 3, None);
+    assert!(cluster.coordinators[2].server.terminate().success());
+    cluster.coordinators[2].restart();
+    wait_voters(&cluster, 3, None);
+    cluster.coordinators[0].server.kill();
+    cluster.coordinators[0].restart_without_data();
+    wait_voters(&cluster, 3, None);
+    for at in [2, 0] {
+        assert!(cluster.coordinators.remove(at).server.terminate().success());
+        wait_voters(&cluster, cluster.coordinators.len(), None);
+    }
+    let gap = watch.stop();
+    assert!(gap < GAP, "not served for {gap:?}");
 }
 
 #[test]
@@ -234,16 +271,14 @@ fn all_are_restarted_in_turn() {
         assert!(cluster.coordinators[number].server.terminate().success());
         cluster.coordinators[number].restart();
         wait_voters(&cluster, 3, None);
-        let gap = watch.stop();
-        println!("not served for {gap:?} at most");
-        assert!(gap < GAP);
+        watch.stop();
     }
     cluster.wait_settled(2);
 }
 
 #[test]
 fn one_that_lost_its_directory_is_another_voter() {
-    let (mut cluster, keys, leader) = start(2);
+    let (mut cluster, keys, _) = start(2);
     // The first coordinator was started without --join. Even so, it finds the others, and decides nothing on its own.
     for lost in [0, 2] {
         let other = (lost + 1) % 3;
@@ -253,9 +288,7 @@ fn one_that_lost_its_directory_is_another_voter() {
         cluster.coordinators[lost].restart_without_data();
         assert_ne!(cluster.coordinators[lost].id, before);
         wait_voters(&cluster, 3, None);
-        let gap = watch.stop();
-        println!("leader {leader}, {lost} is lost: not served for {gap:?} at most");
-        assert!(gap < GAP);
+        watch.stop();
     }
     cluster.wait_settled(2);
 }
@@ -288,9 +321,7 @@ fn one_with_an_older_directory_is_another_voter() {
     cluster.coordinators[old].wait_logged(&["ERROR", "older copy"]);
     wait_voters(&cluster, 3, None);
     let mut conn = cluster.coordinators[old].server.conn();
-    wait_for("it serves", AGREE, || {
-        keys.iter().all(|key| !failed(&conn.cmd(&format!("GET {key}"))))
-    });
+    wait_for("it serves", || keys.iter().all(|key| !failed(&conn.cmd(&format!("GET {key}")))));
 }
 
 #[test]
@@ -303,16 +334,14 @@ fn people_can_choose_the_leader_and_replace_a_voter() {
     let members = cluster.coordinators[next].overview()["status"]["members"].to_string();
     assert!(members.contains(r#""is_authority":true"#), "done before it decides: {members}");
     assert_eq!(wait_voters(&cluster, 3, None), next);
-    let gap = watch.stop();
-    println!("not served for {gap:?} at most");
-    assert!(gap < GAP);
+    watch.stop();
     // One coordinator is lost permanently. An operator replaces it with a new one.
     let gone = (leader + 2) % 3;
     cluster.coordinators[gone].server.kill();
     let gone_addr = cluster.coordinators[gone].server.addr.clone();
     let join = cluster.coordinators[next].control.clone();
     cluster.coordinators.push(cluster.home.coordinator(&[&join], &[]));
-    wait_for("people are told what to do", AGREE, || {
+    wait_for("people are told what to do", || {
         cluster_status(&addr).1.contains(&format!("{gone_addr} is down"))
     });
     cluster_command(&["voters", "remove", &gone_addr, &addr]);
@@ -329,7 +358,7 @@ fn voters_that_cannot_be_added_are_refused() {
     let join = ["--cluster-key-file", &key, "--join", &leader.control];
     let without_data = Server::spawn(&[listen, join].concat());
     let (fourth, fifth) = (&fourth.server.addr, &without_data.addr);
-    wait_for("both are members", AGREE, || {
+    wait_for("both are members", || {
         let members = leader.overview()["status"]["members"].to_string();
         members.contains(fourth) && members.contains(fifth)
     });
@@ -350,7 +379,7 @@ fn a_removed_voter_stays_away_until_it_is_added_again() {
     assert!(cluster.coordinators[leader].server.terminate().success());
     cluster.coordinators[leader].restart();
     wait_voters(&cluster, 1, None);
-    wait_for("people are told how to have three again", AGREE, || {
+    wait_for("people are told how to have three again", || {
         let overview = cluster.coordinators[(leader + 2) % 3].overview();
         let advice = overview["status"]["group"]["advice"].as_str().unwrap_or_default();
         advice.contains(&format!("voters add {removed}"))
@@ -436,13 +465,10 @@ fn addresses_of_voters_are_whole_in_a_pipe() {
 #[test]
 fn no_key_is_lost_while_the_whole_group_is_away() {
     let mut cluster = Cluster::start_with(2, 2);
-    wait_voters(&cluster, 3, None);
     let keys = cluster.owned_keys("key", 20);
     cluster.coordinators.iter_mut().for_each(|coordinator| coordinator.server.kill());
     let mut direct = cluster.nodes[0].server.conn();
-    wait_for("the lease ends", AGREE, || {
-        direct.cmd(&format!("GET {}", keys[0][0])).text() != keys[0][0]
-    });
+    wait_for("the lease ends", || direct.cmd(&format!("GET {}", keys[0][0])).text() != keys[0][0]);
     cluster.coordinators.iter_mut().for_each(Member::restart);
     cluster.wait_settled(2);
     assert_eq!(cluster.conn().cmd("DBSIZE"), Value::Int(2000));

@@ -3,11 +3,10 @@
 //!
 //! `LARDER_HISTORY_SECONDS=600 tests/run cluster::kinds` has nodes join and leave for ten minutes.
 
-use super::harness::{AGREE, Cluster};
+use super::harness::Cluster;
 use super::load::from_environment;
-use super::moving::LEAVE;
 use super::standbys::{self, wait_in_sync};
-use crate::util::{Conn, Value, ok, wait_for};
+use crate::util::{Conn, EVENTUALLY, Value, ok, wait_for};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -159,7 +158,7 @@ fn subscribe(addr: &str, received: &AtomicUsize, stop: &AtomicBool) {
         let channels = (0..CHANNELS).map(|channel| format!("news:{channel}"));
         conn.send(&format!("SUBSCRIBE {}", channels.collect::<Vec<String>>().join(" ")));
         // Messages arrive all the time.
-        while let Some(message) = conn.try_read(AGREE) {
+        while let Some(message) = conn.try_read(EVENTUALLY) {
             let [kind, channel, content] = message.items() else { panic!("{message:?}") };
             if kind.text() == "message" {
                 let number: u64 = content.text().parse().unwrap();
@@ -243,10 +242,10 @@ fn commands_of_every_kind_come_through_moves() {
     let leave = |cluster: &mut Cluster| {
         let mut node = cluster.nodes.remove(0);
         node.server.signal("TERM");
-        assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+        assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
         cluster.wait_settled(2);
     };
-    check(Cluster::start_with(2, 1), [join, leave]);
+    check(Cluster::start_with(2, 1).patient(), [join, leave]);
 }
 
 #[test]
@@ -255,12 +254,11 @@ fn commands_of_every_kind_come_through_switchovers() {
         let (owner, _) = wait_in_sync(cluster, 2)[pair];
         let node = &mut cluster.nodes[owner];
         node.server.signal("TERM");
-        assert!(node.server.wait_exit(LEAVE).success(), "{}", node.server.stderr());
+        assert!(node.server.wait_exit().success(), "{}", node.server.stderr());
         node.restart();
         cluster.wait_settled(2);
     }
-    let mut cluster = Cluster::start_with(2, 1);
-    assert_eq!(cluster.conn().cmd("CONFIG SET backend-timeout-ms 8000"), ok());
+    let mut cluster = Cluster::start_with(2, 1).patient().with_patient_owners();
     for _ in 0..2 {
         standbys::add_standby(&mut cluster, &[]);
     }
@@ -291,7 +289,7 @@ fn check(mut cluster: Cluster, changes: [fn(&mut Cluster); 2]) {
 
         let mut look = || {
             let before = received.load(Relaxed);
-            wait_for("messages arrive again", AGREE, || received.load(Relaxed) > before);
+            wait_for("messages arrive again", || received.load(Relaxed) > before);
             cache.listen();
             cache.fill();
         };
@@ -315,7 +313,7 @@ fn check(mut cluster: Cluster, changes: [fn(&mut Cluster); 2]) {
                 assert_replies(&mut conn, contents(&user, steps));
             }
         }
-        wait_for("the cache has no old values", AGREE, || {
+        wait_for("the cache has no old values", || {
             cache.listen();
             cache.outdated(&mut conn).is_empty()
         });

@@ -1,12 +1,11 @@
 //! Servers that know each other by name: they start in any order, move to other addresses, and outlast a slow or failing
 //! DNS. Their resolver is `resolver.c`.
 
-use super::group::voters_in;
-use super::harness::{AGREE, Home, cluster_status, overview, wait_settled};
-use crate::util::{Server, Value, free_port, larder_of, ok, wait_for};
-use std::path::Path;
-use std::process::Command;
-use std::time::Instant;
+use super::harness::{Home, cluster_status, wait_settled};
+use crate::util::{
+    Server, Settled, Value, free_port, larder_of, ok, preload_library, wait_for, wait_ok,
+};
+use std::path::{Path, PathBuf};
 
 const KEYS: i64 = 100;
 /// A lookup that takes longer than any test.
@@ -15,18 +14,15 @@ const HANGS_MS: u32 = 600_000;
 /// Machines with names. Each has an address `127.0.0.NUMBER`, and all use the same ports.
 struct Site {
     home: Home,
+    resolver: PathBuf,
     port: u16,
     control: u16,
 }
 
 impl Site {
     fn new() -> Site {
-        let home = Home::new();
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/resolver.c");
-        let args = ["-shared", "-fPIC", "-o", &home.path("resolver.so"), source, "-ldl"];
-        let built = Command::new("cc").args(args).output().unwrap();
-        assert!(built.status.success(), "{built:?}");
-        Site { home, port: free_port(), control: free_port() }
+        let resolver = preload_library("cluster/resolver.c");
+        Site { home: Home::new(), resolver, port: free_port(), control: free_port() }
     }
 
     fn publish(&self, name: &str, number: u8, delay_ms: u32) {
@@ -40,13 +36,13 @@ impl Site {
 
     fn wait_resolved(&self, server: &Server, name: &str) {
         let note = self.home.path(&format!("{name}.{}", server.pid()));
-        wait_for(&format!("{name} is resolved"), AGREE, || Path::new(&note).exists());
+        wait_for(&format!("{name} is resolved"), || Path::new(&note).exists());
     }
 
     fn server(&self, role: &str, number: u8, args: &[&str]) -> Server {
         let addr = format!("127.0.0.{number}:{}", self.port);
         let mut command = larder_of(&self.home.program, &[&[role, &addr], args].concat());
-        command.env("LD_PRELOAD", self.home.path("resolver.so"));
+        command.env("LD_PRELOAD", &self.resolver);
         command.env("TEST_NAMES", self.home.dir.path());
         match role {
             "node" => command.args(["--maxmemory", "100mb", "--drain-timeout", "60"]),
@@ -75,10 +71,10 @@ impl Site {
 
 #[track_caller]
 fn wait_logged(server: &Server, text: &str, times: usize) {
-    let began = Instant::now();
-    wait_for(text, 2 * AGREE, || {
-        assert!(began.elapsed() < AGREE, "not {times} times {text:?}:\n{}", server.stderr());
-        server.stderr().matches(text).count() >= times
+    wait_ok(|| {
+        let log = server.stderr();
+        let is_logged = log.matches(text).count() >= times;
+        is_logged.then_some(()).ok_or_else(|| format!("not {times} times {text:?}:\n{log}"))
     });
 }
 
@@ -107,11 +103,7 @@ fn the_founder_starts_last_and_again_when_all_have_moved() {
         wait_logged(&c, "connected to a coordinator", 1);
         wait_logged(&node, "found a coordinator", 2);
         let a = site.member("coordinator", "a", first, &[]);
-        for coordinator in [&a, &b, &c] {
-            wait_settled(coordinator, 1);
-            let mut conn = coordinator.conn();
-            wait_for("all vote", AGREE, || voters_in(&overview(&mut conn)).len() == 3);
-        }
+        Settled::owners(1).with_coordinators(3).wait([&a, &b, &c]);
     }
 }
 
@@ -130,7 +122,7 @@ fn the_status_names_a_name_without_an_address() {
     let site = Site::new();
     let node = site.member("node", "n", 10, &["typo"]);
     let said = format!("--join typo:{}: failed to lookup", site.control);
-    wait_for(&said, AGREE, || cluster_status(&node.addr).1.contains(&said));
+    wait_for(&said, || cluster_status(&node.addr).1.contains(&said));
 }
 
 /// Checks that requests are served and a node leaves with its keys after `disturb` was applied to each name.
@@ -147,7 +139,7 @@ fn outlasts(disturb: impl Fn(&Site, &str, u8)) {
     }
     use_new_links(&a);
     leaving.signal("TERM");
-    assert!(leaving.wait_exit(AGREE).success());
+    assert!(leaving.wait_exit().success());
     wait_settled(&a, 1);
     assert_eq!(a.conn().cmd("DBSIZE"), Value::Int(KEYS), "{}", leaving.stderr());
 }
@@ -176,7 +168,7 @@ fn a_leaving_node_waits_for_a_name_that_it_has_never_resolved() {
     // After ten failures of another kind, it gives the keys up.
     wait_logged(&leaving, "has failed: cannot connect", 15);
     site.publish("m", 12, 0);
-    assert!(leaving.wait_exit(AGREE).success());
+    assert!(leaving.wait_exit().success());
     wait_settled(&a, 1);
     assert_eq!(a.conn().cmd("DBSIZE"), Value::Int(KEYS), "{}", leaving.stderr());
 }
@@ -197,6 +189,6 @@ fn a_fixed_list_outlasts_dns_and_follows_a_node_that_moves() {
     assert_eq!(conn.cmd("CONFIG SET connect-timeout-ms 500"), ok());
     site.publish("n", 12, 1500);
     let moved = site.server("node", 12, &[]);
-    wait_for("the node is found", AGREE, || conn.cmd("SET key v") == ok());
+    wait_for("the node is found", || conn.cmd("SET key v") == ok());
     assert_eq!(moved.conn().cmd("DBSIZE"), Value::Int(1));
 }

@@ -1,9 +1,7 @@
 //! A cluster that is ready will not move any slots.
 
-use crate::cluster::harness::{
-    AGREE, Cluster, Home, cluster_command, overview, shares, wait_settled,
-};
-use crate::util::{Conn, Server, Value, wait_for};
+use crate::cluster::harness::{Cluster, Home, cluster_command, overview, shares, wait_settled};
+use crate::util::{Conn, Server, Settled, Value, wait_for};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,15 +17,14 @@ fn store_keys(conn: &mut Conn) {
     }
 }
 
-/// Checks that no change is planned, and that all keys remain.
+/// Checks that a cluster has settled without any wait, and that all keys remain.
 #[track_caller]
-fn assert_ready(server: &Server) {
+fn assert_ready(server: &Server, owners: usize) {
     let mut conn = server.conn();
     let before = overview(&mut conn);
     store_keys(&mut conn);
-    for name in ["joining", "releasing", "unowned", "planned"] {
-        assert_eq!(before["status"][name], 0, "{name}: {before:#}");
-    }
+    let settled = Settled { has_equal_shares: false, ..Settled::owners(owners) };
+    assert_eq!(settled.flaw(&before), None, "{before:#}");
     std::thread::sleep(LATER);
     let after = overview(&mut conn);
     assert_eq!(conn.cmd("DBSIZE"), Value::Int(KEYS), "{before:#}\n{after:#}");
@@ -63,9 +60,7 @@ fn up_is_ready_when_all_nodes_have_their_slots() {
     let busy = Busy::start();
     let up = Server::up(&["--nodes", "12"]);
     drop(busy);
-    assert_ready(&up);
-    let told = overview(&mut up.conn());
-    assert_eq!(shares(&told).len(), 12, "{told:#}");
+    assert_ready(&up, 12);
 }
 
 #[test]
@@ -79,8 +74,7 @@ fn up_with_another_node_is_ready_when_that_has_its_slots() {
     };
     assert!(start("2").terminate().success());
     let up = start("3");
-    assert_ready(&up);
-    assert_eq!(shares(&overview(&mut up.conn())).len(), 3);
+    assert_ready(&up, 3);
 }
 
 #[test]
@@ -93,9 +87,9 @@ fn the_first_slot_is_served_when_all_that_join_are_known() {
     std::thread::sleep(Duration::from_millis(300));
     let second = home.node(&[&authority.control], &[]);
     let mut conn = authority.server.conn();
-    wait_for("a slot is served", AGREE, || conn.cmd("SET key:0 0") == Value::Simple("OK".into()));
+    wait_for("a slot is served", || conn.cmd("SET key:0 0") == Value::Simple("OK".into()));
     let table = overview(&mut conn)["epoch"].clone();
-    wait_for("all slots are served", AGREE, || matches!(conn.cmd("DBSIZE"), Value::Int(_)));
+    wait_for("all slots are served", || matches!(conn.cmd("DBSIZE"), Value::Int(_)));
     store_keys(&mut conn);
     wait_settled(&authority.server, 2);
     std::thread::sleep(LATER);
@@ -115,11 +109,11 @@ fn the_status_says_what_is_yet_to_move() {
     std::fs::create_dir(&in_the_way).unwrap();
     let reply = cluster.nodes[0].server.conn().cmd("CONFIG SET maxmemory 300mb");
     assert_eq!(reply, Value::Simple("OK".into()));
-    wait_for("slots are to move", AGREE, || overview(&mut conn)["status"]["planned"] == 4096);
+    wait_for("slots are to move", || overview(&mut conn)["status"]["planned"] == 4096);
     let page = cluster_command(&["status", &cluster.authority().server.addr]);
     assert!(page.contains("4,096 slots to move"), "{page}");
     std::fs::remove_dir(&in_the_way).unwrap();
-    wait_for("the larger node has three times as many slots", AGREE, || {
+    wait_for("the larger node has three times as many slots", || {
         let told = overview(&mut conn);
         let mut slots: Vec<u64> = shares(&told).into_iter().map(|(_, slots)| slots).collect();
         slots.sort_unstable();
@@ -136,8 +130,8 @@ fn up_that_cannot_form_its_cluster_is_not_ready_and_can_be_stopped() {
     let mut command = crate::util::larder(&["up", "--port", "0", "--cluster-addr", "127.0.0.1:0"]);
     command.args(["--cluster-key-file", &home.key(), "--data-dir", &data]);
     let (mut server, lines) = Server::launch(&mut command);
-    wait_for("it says what is wrong", AGREE, || server.stderr().contains("table.json"));
-    wait_for("it says that it waits", AGREE, || {
+    wait_for("it says what is wrong", || server.stderr().contains("table.json"));
+    wait_for("it says that it waits", || {
         server.stderr().lines().any(|line| {
             ["WARN", "the cluster has not formed yet", "joined=0"]
                 .iter()

@@ -1,8 +1,7 @@
 //! Commands that list keys or elements while slots move.
 
-use super::harness::{AGREE, Cluster, is_settled, overview};
-use super::moving::LEAVE;
-use crate::util::{Conn, Value};
+use super::harness::{Cluster, is_settled, overview};
+use crate::util::{Conn, EVENTUALLY, Value};
 use std::collections::HashSet;
 use std::time::Instant;
 
@@ -35,7 +34,7 @@ fn a_scan_of_a_collection_misses_nothing_when_the_key_moves() {
     cluster.add_node();
     cluster.wait_settled(2);
     cluster.nodes[0].server.signal("TERM");
-    assert!(cluster.nodes[0].server.wait_exit(LEAVE).success());
+    assert!(cluster.nodes[0].server.wait_exit().success());
     cluster.wait_settled(1);
     for (scan, mut cursor, mut seen) in scans {
         while cursor != "0" {
@@ -85,7 +84,7 @@ fn a_scan_misses_no_key_when_slots_move() {
     };
     for leaving in [2, 0] {
         cluster.nodes[leaving].server.signal("TERM");
-        assert!(cluster.nodes[leaving].server.wait_exit(LEAVE).success());
+        assert!(cluster.nodes[leaving].server.wait_exit().success());
         cluster.wait_settled(2);
         finish_all("a node has left");
         cluster.add_node();
@@ -102,7 +101,7 @@ fn all_keys_are_counted_while_slots_are_handed_over() {
     let mut conn = cluster.conn();
     let all = conn.cmd("DBSIZE");
     cluster.add_node();
-    let deadline = Instant::now() + AGREE;
+    let deadline = Instant::now() + EVENTUALLY;
     while !is_settled(&overview(&mut conn), 2) {
         assert!(Instant::now() < deadline, "slots do not move");
         let counts = [(); 20].map(|()| conn.cmd("DBSIZE"));

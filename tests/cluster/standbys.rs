@@ -18,9 +18,8 @@ mod switchover;
 mod transactions;
 mod waiting;
 
-use super::harness::{AGREE, Cluster, overview};
-use crate::util::Conn;
-use std::time::{Duration, Instant};
+use super::harness::{Cluster, overview};
+use crate::util::{Conn, wait_ok};
 
 /// Starts nodes, then as many standbys, and waits until these are in sync.
 pub fn start(nodes: usize) -> Cluster {
@@ -28,7 +27,7 @@ pub fn start(nodes: usize) -> Cluster {
     for _ in 0..nodes {
         add_standby(&mut cluster, &[]);
     }
-    wait_in_sync(&cluster, nodes);
+    cluster.wait_settled_with_standbys(nodes, nodes);
     cluster
 }
 
@@ -85,14 +84,10 @@ fn is_known(cluster: &Cluster, (owner, standby): (usize, usize)) -> bool {
 
 #[track_caller]
 fn wait_pairs<T>(cluster: &Cluster, find: impl Fn(Vec<(usize, usize)>) -> Option<T>) -> T {
-    let deadline = Instant::now() + AGREE;
-    loop {
-        if let Some(found) = find(pairs(cluster)) {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "in sync: {:?}\n{}", pairs(cluster), logs(cluster));
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_ok(|| {
+        let pairs = pairs(cluster);
+        find(pairs.clone()).ok_or_else(|| format!("in sync: {pairs:?}\n{}", logs(cluster)))
+    })
 }
 
 /// Returns the logs of all members.

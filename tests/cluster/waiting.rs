@@ -1,10 +1,8 @@
 //! Blocked clients of coordinators over a fixed list of nodes.
 
-use crate::util::{Conn, Server, Value, backend, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, backend, wait_for};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
-
-const LONG: Duration = Duration::from_secs(30);
 
 /// Returns how often a node has executed a command.
 fn calls(node: &Server, command: &str) -> usize {
@@ -19,7 +17,7 @@ fn wait_at(node: &Server, coordinator: &Server, count: usize) -> Vec<Conn> {
     let before = calls(node, "larder|await");
     let mut conns: Vec<Conn> = (0..count).map(|_| coordinator.conn()).collect();
     conns.iter_mut().for_each(|conn| conn.send("BLPOP queue 0"));
-    wait_for("all wait", LONG, || calls(node, "larder|await") == before + count);
+    wait_for("all wait", || calls(node, "larder|await") == before + count);
     conns
 }
 
@@ -31,7 +29,7 @@ fn an_element_wakes_one_client() {
     assert_eq!(calls(&node, "blpop"), 200);
     let mut producer = node.conn();
     (0..20).for_each(|number| producer.send(&format!("RPUSH queue {number}")));
-    wait_for("all are popped", LONG, || {
+    wait_for("all are popped", || {
         conns.retain_mut(|conn| conn.try_read(Duration::from_millis(1)).is_none());
         conns.len() == 180
     });
@@ -49,7 +47,7 @@ fn a_frozen_coordinator_keeps_no_element_from_others() {
     let mut last = wait_at(&node, &other, 1);
     frozen.freeze();
     node.conn().cmd("RPUSH queue element");
-    let got = last[0].try_read(LONG);
+    let got = last[0].try_read(EVENTUALLY);
     frozen.thaw();
     let items = ["queue", "element"].map(|text| Value::Bulk(text.into()));
     assert_eq!(got, Some(Value::Array(items.into())));
@@ -72,7 +70,7 @@ fn a_refused_registration_is_repeated() {
     });
     let coordinator = Server::spawn(&["coordinator", "127.0.0.1:0", &node]);
     let mut conn = coordinator.conn();
-    wait_for("the node is up", LONG, || conn.cmd("SET a 1") == Value::Simple("OK".into()));
+    wait_for("the node is up", || conn.cmd("SET a 1") == Value::Simple("OK".into()));
     let got = conn.cmd("BLPOP queue 0");
     assert_eq!(got, Value::Array(["queue", "a"].map(|text| Value::Bulk(text.into())).into()));
 }
@@ -83,7 +81,7 @@ fn clients_notice_that_a_silent_node_is_lost() {
     let coordinator = Server::coordinator(&[&node], &["--backend-timeout-ms", "2000"]);
     let mut conns = wait_at(&node, &coordinator, 1);
     node.freeze();
-    let got = conns[0].try_read(LONG);
+    let got = conns[0].try_read(EVENTUALLY);
     node.thaw();
     assert!(matches!(got, Some(Value::Error(_))), "{got:?}");
 }
@@ -94,7 +92,7 @@ fn read_from_both(coordinator: &Server) -> Conn {
     let mut conn = coordinator.conn();
     conn.send(&format!("XREAD BLOCK 0 STREAMS{streams}{}", " $".repeat(10)));
     let mut other = coordinator.conn();
-    wait_for("it waits", LONG, || other.cmd("CLIENT LIST").text().contains("flags=b"));
+    wait_for("it waits", || other.cmd("CLIENT LIST").text().contains("flags=b"));
     conn
 }
 
@@ -104,7 +102,7 @@ fn readers_of_streams_notice_that_one_of_the_nodes_is_lost() {
     let coordinator = Server::coordinator(&nodes.each_ref(), &["--backend-timeout-ms", "2000"]);
     let mut conn = read_from_both(&coordinator);
     nodes[1].freeze();
-    let got = conn.try_read(LONG);
+    let got = conn.try_read(EVENTUALLY);
     nodes[1].thaw();
     assert!(matches!(got, Some(Value::Error(_))), "{got:?}");
 }
@@ -115,12 +113,12 @@ fn a_busy_node_does_not_hide_the_entries_of_another() {
     let coordinator = Server::coordinator(&nodes.each_ref(), &[]);
     let (keys, mut conn) = (crate::util::keys(&coordinator, &nodes), coordinator.conn());
     conn.send(&format!("XREAD BLOCK 0 STREAMS {} $ $", keys.join(" ")));
-    wait_for("it waits", LONG, || nodes.iter().all(|node| calls(node, "larder|await") == 1));
+    wait_for("it waits", || nodes.iter().all(|node| calls(node, "larder|await") == 1));
     let mut runs = nodes[0].conn();
     runs.send_raw(&crate::util::request(&[b"EVAL", b"while true do end", b"0"]));
-    wait_for("it is busy", LONG, || nodes[0].conn().cmd("STRLEN x") != Value::Int(0));
+    wait_for("it is busy", || nodes[0].conn().cmd("STRLEN x") != Value::Int(0));
     nodes[1].conn().cmd(&format!("XADD {} 7-1 f v", keys[1]));
-    let got = format!("{:?}", conn.try_read(LONG));
+    let got = format!("{:?}", conn.try_read(EVENTUALLY));
     nodes[0].conn().cmd("SCRIPT KILL");
     assert!(got.contains("7-1"), "{got}");
 }
@@ -154,14 +152,14 @@ fn readers_of_streams_share_connections() {
         conns.iter_mut().for_each(|conn| conn.send(line));
         conns
     });
-    wait_for("all wait", LONG, || calls(&node, "larder|await") == 400);
+    wait_for("all wait", || calls(&node, "larder|await") == 400);
     // More entries at once than a node counts one by one.
     let entries: String = (1..=40).map(|id| format!("XADD stream {id}-1 f v\r\n")).collect();
     producer.send_raw(format!("MULTI\r\n{entries}EXEC\r\n").as_bytes());
     for conn in &mut readers {
         assert_eq!(conn.read().items()[0].items()[1].items().len(), 40);
     }
-    wait_for("all are delivered", LONG, || {
+    wait_for("all are delivered", || {
         consumers.retain_mut(|conn| conn.try_read(Duration::from_millis(1)).is_none());
         consumers.len() == 160
     });
@@ -180,10 +178,10 @@ fn consumers_may_wait_at_a_redis_server() {
     {
         let (tried, asked) = (calls(&node, "xreadgroup"), calls(&node, "xinfo|groups"));
         conn.send("XREADGROUP GROUP group me BLOCK 0 STREAMS stream >");
-        wait_for("the coordinator asks", LONG, || calls(&node, "xinfo|groups") >= asked + 3);
+        wait_for("the coordinator asks", || calls(&node, "xinfo|groups") >= asked + 3);
         assert_eq!(calls(&node, "xreadgroup"), tried + 1);
         producer.cmd(line);
-        let got = format!("{:?}", conn.try_read(LONG));
+        let got = format!("{:?}", conn.try_read(EVENTUALLY));
         assert!(got.contains(want), "{got}");
     }
 }
@@ -197,12 +195,12 @@ fn clients_of_a_redis_server_do_not_ask_one_by_one() {
     for conn in &mut conns {
         conn.send("BLPOP queue other 0");
     }
-    wait_for("all have tried", LONG, || calls(&node, "blpop") >= 100);
+    wait_for("all have tried", || calls(&node, "blpop") >= 100);
     let before = calls(&node, "llen");
-    wait_for("the coordinator asks", LONG, || calls(&node, "llen") >= before + 6);
+    wait_for("the coordinator asks", || calls(&node, "llen") >= before + 6);
     assert_eq!(calls(&node, "blpop"), 100);
     node.conn().cmd("RPUSH queue a b");
-    wait_for("two are served", LONG, || {
+    wait_for("two are served", || {
         conns.retain_mut(|conn| conn.try_read(Duration::from_millis(1)).is_none());
         conns.len() == 48
     });
@@ -218,7 +216,7 @@ fn a_blocking_request_is_not_overtaken() {
     let coordinator = Server::coordinator(&[&node], &["--workers", "1"]);
     let (mut first, mut second) = (coordinator.conn(), coordinator.conn());
     // A coordinator may still read a connection that it has just served before all others, so allow some tries.
-    wait_for("the first client gets the element", LONG, || {
+    wait_for("the first client gets the element", || {
         first.cmd("PING");
         second.cmd("PING");
         node.conn().cmd("RPUSH queue element");

@@ -1,7 +1,7 @@
 //! Cases of blocking commands.
 
 use super::{Cx, Role, SYNTAX, Value, WRONG_TYPE, array, bulk, bulks, cases, oracle, simple};
-use crate::util::{Conn, wait_for};
+use crate::util::{Conn, EVENTUALLY, wait_for};
 use std::time::{Duration, Instant};
 
 cases!(run_shared: there_already, are_counted, many_keys, served_in_order, keep_their_turn, count_no_misses, served_apart, timeouts, moves, moves_in_order, first_of_several, several_nodes, nothing_is_lost, sorted_sets, unblocked, clients_that_leave,
@@ -19,11 +19,9 @@ fn begin_in(cx: &mut Cx, db: u8, line: &str) -> Conn {
     let id = conn.cmd("CLIENT ID").int();
     conn.send(&cx.key(line));
     // A coordinator blocks its clients in another way, but shows the same flag.
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=b") {
-        assert!(Instant::now() < deadline, "{line} does not wait");
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    wait_for(&format!("{line} waits"), || {
+        cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=b")
+    });
     conn
 }
 
@@ -41,7 +39,7 @@ fn are_counted(cx: &mut Cx) {
     let (mut waits, mut other) = (own.server().conn(), own.server().conn());
     waits.send("BLPOP a 0");
     let mut shows = |count| {
-        wait_for("INFO counts who waits", Duration::from_secs(10), || {
+        wait_for("INFO counts who waits", || {
             other.cmd("INFO clients").text().contains(&format!("blocked_clients:{count}\r"))
         });
     };
@@ -58,7 +56,7 @@ fn many_keys(cx: &mut Cx) {
         let field = line.split(' ').find_map(|field| field.strip_prefix("tot-mem="));
         field.and_then(|number| number.parse::<u64>().ok()).unwrap_or(0)
     };
-    wait_for("its memory is counted", Duration::from_secs(10), || {
+    wait_for("its memory is counted", || {
         let list = cx.get("CLIENT LIST").text();
         list.lines().any(|line| line.contains(" cmd=blpop ") && memory(line) > 300_000)
     });
@@ -110,7 +108,9 @@ fn keep_their_turn(cx: &mut Cx) {
         let [a, b] = ["a", "b"].map(|name| format!("{{t}}{name}{round}"));
         let mut waiting = [own.server().conn(), own.server().conn()];
         for one in &mut waiting {
+            let listing = format!("CLIENT LIST ID {}", one.cmd("CLIENT ID").int());
             one.send(&format!("BLPOP {a} {b} 0"));
+            wait_for("it waits", || conn.cmd(&listing).text().contains("flags=b"));
             pause();
         }
         // Through a coordinator, the pop is usually faster than the blocked client.
@@ -121,7 +121,7 @@ fn keep_their_turn(cx: &mut Cx) {
         if steals(&a) && steals(&b) {
             pause();
             conn.cmd(&format!("RPUSH {b} 2"));
-            let got = waiting[0].try_read(Duration::from_secs(10));
+            let got = waiting[0].try_read(EVENTUALLY);
             cx.check(got == Some(bulks(&[&b, "2"])), "BLPOP", got);
         } else if cx.role != Role::Coordinator {
             // A node serves its blocked client before the next request.
@@ -192,7 +192,7 @@ fn timeouts(cx: &mut Cx) {
         "XREAD BLOCK 50 STREAMS {t}a 0",
     ] {
         // On a busy machine, any single reply may be late.
-        wait_for(&format!("{line} ends in time"), Duration::from_secs(10), || {
+        wait_for(&format!("{line} ends in time"), || {
             let begin = Instant::now();
             cx.nil_array(line);
             let took = begin.elapsed();
@@ -212,7 +212,7 @@ fn waiting_is_no_latency(cx: &mut Cx) {
     let own = cx.fresh(&[]);
     let (mut waits, mut other) = (own.server().conn(), own.server().conn());
     waits.send("BLPOP a 0");
-    wait_for("the client is blocked", Duration::from_secs(10), || {
+    wait_for("the client is blocked", || {
         other.cmd("INFO clients").text().contains("blocked_clients:1\r")
     });
     std::thread::sleep(BLOCKED);
@@ -452,7 +452,7 @@ fn groups_of_streams(cx: &mut Cx) {
     disconnect([left]);
     cx.bulk("XADD {t}s 3-1 a 1", "3-1");
     // Two workers of a coordinator may read in either order.
-    wait_for("3-1", Duration::from_secs(10), || cx.get("XPENDING {t}s g").items()[0].int() == 3);
+    wait_for("3-1", || cx.get("XPENDING {t}s g").items()[0].int() == 3);
     cx.bulk("XADD {t}s 4-1 a 1", "4-1");
     for (conn, id) in
         [(&mut first, "3-1"), (&mut other, "3-1"), (&mut second, "4-1"), (&mut reader, "3-1")]
@@ -488,9 +488,7 @@ fn groups_of_streams(cx: &mut Cx) {
         let (mut waits, mut other) = (own.server().conn(), own.server().conn());
         waits.cmd("XGROUP CREATE s g $ MKSTREAM");
         waits.send("XREADGROUP GROUP g one BLOCK 0 STREAMS s >");
-        wait_for("it waits", Duration::from_secs(5), || {
-            other.cmd("CLIENT LIST").text().contains("flags=b")
-        });
+        wait_for("it waits", || other.cmd("CLIENT LIST").text().contains("flags=b"));
         other.cmd(flush);
         let got = waits.read();
         cx.check(got == gone("s"), flush, got);

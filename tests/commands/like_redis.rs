@@ -1,7 +1,6 @@
 //! Single commands have the same replies as on a redis-server, which is queried for comparison.
 
-use crate::util::{Server, Value, request, wait_for};
-use std::time::Duration;
+use crate::util::{EVENTUALLY, Server, Value, request, wait_for};
 
 /// Sends the same requests to both servers, and compares the replies.
 fn compare(node: &Server, redis: &Server, lines: &[&str]) {
@@ -22,7 +21,7 @@ fn raw(server: &Server, bytes: &[u8]) -> Vec<u8> {
     conn.send_raw(bytes);
     // While replies are off, redis-server does not close the connection after QUIT.
     conn.send_raw(b"RESET\r\nQUIT\r\n");
-    let (replies, is_closed) = conn.drain_raw(Duration::from_secs(10));
+    let (replies, is_closed) = conn.drain_raw(EVENTUALLY);
     assert!(is_closed, "{}", replies.escape_ascii());
     replies
 }
@@ -31,9 +30,7 @@ fn raw(server: &Server, bytes: &[u8]) -> Vec<u8> {
 fn reset_is_answered_and_an_empty_request_uses_up_a_skip() {
     let (node, redis) = both();
     let coordinator = Server::coordinator(&[&node], &[]);
-    wait_for("the node is up", Duration::from_secs(10), || {
-        coordinator.conn().cmd("DBSIZE") == Value::Int(0)
-    });
+    wait_for("the node is up", || coordinator.conn().cmd("DBSIZE") == Value::Int(0));
     for requests in [
         "CLIENT REPLY OFF\r\nRESET\r\nPING\r\n",
         "CLIENT REPLY OFF\r\nMULTI\r\nRESET\r\nPING\r\n",
@@ -302,9 +299,7 @@ fn floats_are_added_with_the_digits_of_a_long_double() {
 fn a_coordinator_says_what_redis_says_before_that_keys_lie_apart() {
     let (first, second, redis) = (Server::node(&[]), Server::node(&[]), Server::redis(&[]));
     let coordinator = Server::coordinator(&[&first, &second], &[]);
-    wait_for("the nodes are up", Duration::from_secs(10), || {
-        coordinator.conn().cmd("DBSIZE") == Value::Int(0)
-    });
+    wait_for("the nodes are up", || coordinator.conn().cmd("DBSIZE") == Value::Int(0));
     // Each key has its own slot.
     let lines = [
         "COPY w c DB 99",

@@ -1,8 +1,8 @@
 //! Cases of publish and subscribe.
 
 use super::{Cx, Role, SYNTAX, Value, array, bulk, cases, oracle, simple};
-use crate::util::{Conn, introduce, request, wait_for};
-use std::time::{Duration, Instant};
+use crate::util::{Conn, EVENTUALLY, introduce, request, wait_for};
+use std::time::Instant;
 
 cases!(run_private: messages, pipelines, muted_and_queued_pipelines, own_messages, patterns, shard_channels,
     several_channels, listings, only_subscribers, transactions, blocked_clients, clients_that_leave, slow_subscribers,
@@ -185,9 +185,7 @@ fn patterns(cx: &mut Cx) {
     told(cx, &mut conn, "punsubscribe", &[bulk("nosuch"), Value::Int(2)]);
     cx.int("PUBLISH other x", 0);
     drop(conn);
-    wait_for("the subscriber has gone", Duration::from_secs(10), || {
-        cx.get("PUBLISH news x") == Value::Int(0)
-    });
+    wait_for("the subscriber has gone", || cx.get("PUBLISH news x") == Value::Int(0));
 }
 
 /// Shard channels are independent of normal channels.
@@ -230,10 +228,7 @@ fn listings(cx: &mut Cx) {
     cx.check(line.contains(" sub=2 psub=0 ssub=0 "), "CLIENT LIST", &line);
     cx.check(line.contains("flags=P"), "CLIENT LIST", &line);
     drop(subscribers);
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while cx.get("PUBSUB CHANNELS") != array([]) {
-        assert!(Instant::now() < deadline, "who has left has subscribed still");
-    }
+    wait_for("the subscriptions end", || cx.get("PUBSUB CHANNELS") == array([]));
     for name in ["CHANNELS", "SHARDCHANNELS"] {
         let text = "ERR unknown subcommand or wrong number of arguments for";
         let want = format!("{text} '{name}'. Try PUBSUB HELP.");
@@ -289,7 +284,7 @@ fn blocked_clients(cx: &mut Cx) {
             conn.cmd(&cx.key(line));
         }
         conn.send(&cx.key(wait));
-        crate::util::wait_for("it waits", Duration::from_secs(10), || {
+        crate::util::wait_for("it waits", || {
             cx.get(&format!("CLIENT LIST ID {id}")).text().contains("flags=Pbt")
         });
         for number in 0..3 {
@@ -316,13 +311,12 @@ fn clients_that_leave(cx: &mut Cx) {
         drop(subscribe(cx, "subscribe", &["news"]));
     }
     let mut conn = subscribe(cx, "subscribe", &["news"]);
-    let deadline = Instant::now() + Duration::from_secs(10);
     let mut count = 0;
-    while cx.get("PUBLISH news x") != Value::Int(1) {
+    wait_for("only the last subscriber counts", || {
         count += 1;
-        assert!(Instant::now() < deadline, "who has left is counted still");
-    }
-    for _ in 0..=count {
+        cx.get("PUBLISH news x") == Value::Int(1)
+    });
+    for _ in 0..count {
         told(cx, &mut conn, "message", &[bulk("news"), bulk("x")]);
     }
 }
@@ -334,7 +328,7 @@ fn slow_subscribers(cx: &mut Cx) {
     let slow = subscribe(cx, "subscribe", &["news"]);
     let mut quick = subscribe(cx, "subscribe", &["news"]);
     let message = "x".repeat(100_000);
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + EVENTUALLY;
     while cx.get(&format!("PUBLISH news {message}")) != Value::Int(1) {
         told(cx, &mut quick, "message", &[bulk("news"), bulk(&message)]);
         assert!(Instant::now() < deadline, "a subscriber that does not read stays");

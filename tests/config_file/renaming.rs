@@ -1,6 +1,7 @@
 //! `rename-command` at servers, whose members still need the commands.
 
 use super::*;
+use crate::util::Settled;
 
 /// Hides what members send each other, too. INCR and DECR change names.
 fn home() -> Home {
@@ -100,7 +101,7 @@ fn names_hold_while_a_script_is_busy() {
         let (mut runs, mut conn) = (server.conn(), server.conn());
         assert_eq!(conn.cmd("conf SET busy-reply-threshold 10"), ok());
         runs.send("EVAL \"while true do end\" 1 k");
-        wait_for("BUSY", LIMIT, || crate::util::busy::is_busy(&conn.cmd("GET k")));
+        wait_for("BUSY", || crate::util::busy::is_busy(&conn.cmd("GET k")));
         has(&conn.cmd("SCRIPT KILL").text(), "unknown command");
         assert_eq!(conn.cmd("lua KILL"), ok());
         has(&runs.read().text(), "killed");
@@ -112,7 +113,7 @@ fn three_servers_form_replicate_and_fail_over() {
     let (home, hosts) = (home(), [(); 3].map(|()| own_host()));
     home.output(&["cluster", "keygen", "key"]);
     let common = format!("port {PORT}\njoin {}\nreplicas 1\nmaxmemory 200mb", hosts.join(","));
-    home.write(FILE, home.read(FILE) + &common);
+    home.write(FILE, home.read(FILE) + &common + "\nstandby-timeout 2000");
     let launched = hosts.each_ref().map(|host| {
         let args = [FILE, "--bind", host, "--dir", host, "--cluster-key-file", "key"];
         (Server::launch(&mut home.redis_server(&args)), host)
@@ -121,15 +122,9 @@ fn three_servers_form_replicate_and_fail_over() {
         server.wait_ready(&lines, &format!("{host}:{PORT}"));
         server
     });
-    wait_for("standbys in sync", LIMIT, || {
-        let status = home.command(&["cluster", "status", &first.addr, "--json"]).output().unwrap();
-        let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
-        let pairs = status["standbys"]["pairs"].as_array().into_iter().flatten();
-        pairs.filter(|pair| pair["state"] == "in-sync").count() == 3
-            && status["status"]["planned"] == 0
-    });
+    Settled::machines(3).with_standbys(3).wait([&first, &second, &third]);
     [&first, &second, &third].into_iter().for_each(check_names);
     drop(third);
     let values = Value::parse(b"*3\r\n$1\r\n6\r\n$1\r\n5\r\n$1\r\n5\r\n").unwrap().0;
-    wait_for("the failover", LIMIT, || first.conn().cmd("many a b c") == values);
+    wait_for("the failover", || first.conn().cmd("many a b c") == values);
 }

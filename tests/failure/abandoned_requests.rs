@@ -3,20 +3,18 @@
 use crate::util::{Conn, Server, Value, introduce, ok, request, wait_for};
 use std::time::Duration;
 
-const NOTICE: Duration = Duration::from_secs(10);
-
 /// Previously, a thawed node executed the requests left in its sockets, in an arbitrary order.
 #[test]
 fn a_thawed_node_does_not_execute_what_was_given_up() {
     let node = Server::node(&["--workers", "2"]);
-    let options = ["--backend-timeout-ms", "400", "--workers", "2"];
+    let options = ["--backend-timeout-ms", "1000", "--workers", "2"];
     let coordinators = [(); 2].map(|()| Server::coordinator(&[&node], &options));
     // There are more clients than workers, so that each link has requests in flight.
     let mut conns: Vec<_> =
         coordinators.iter().flat_map(|one| [(); 4].map(|()| one.conn())).collect();
     for round in 0..3 {
         for conn in &mut conns {
-            wait_for("the node is up", NOTICE, || conn.cmd("SET key before") == ok());
+            wait_for("the node is up", || conn.cmd("SET key before") == ok());
         }
         node.freeze();
         for (number, conn) in conns.iter_mut().enumerate() {
@@ -25,12 +23,12 @@ fn a_thawed_node_does_not_execute_what_was_given_up() {
         let mut late = 0;
         for conn in &mut conns {
             let Value::Error(text) = conn.read() else { panic!("the node is frozen") };
-            late += usize::from(text.contains("did not answer within 400 ms"));
+            late += usize::from(text.contains("did not answer within 1000 ms"));
         }
         assert!(late > 0, "some were under way");
         node.thaw();
         for conn in &mut conns {
-            wait_for("the node is up", NOTICE, || conn.cmd("SET key after") == ok());
+            wait_for("the node is up", || conn.cmd("SET key after") == ok());
         }
         assert_eq!(node.conn().cmd("KEYS given-up:*"), Value::Array(Vec::new()));
     }
@@ -72,12 +70,12 @@ fn links_are_closed_by_newer_ones_and_with_their_lease() {
         let heard = control.cmd(&format!("LARDER ALIVE me 0 {patience}")).int();
         assert!(control.cmd(&format!("LARDER ALIVE me {heard} {patience}")).int() >= heard);
     };
-    lease(60_000);
+    lease(600_000);
     assert_eq!(first.cmd("LARDER LINK me link 1"), ok());
     assert_eq!(first.cmd("SET key 1"), ok());
     let mut second = connect();
     assert_eq!(second.cmd("LARDER LINK me link 2"), ok());
-    assert_eq!(first.try_read(NOTICE), None, "it is closed");
+    assert!(first.closed());
     assert_eq!(second.cmd("SET key 2"), ok());
     let older = connect().cmd("LARDER LINK me link 1");
     assert_eq!(older, Value::Error("ERR a newer connection of this link is open".into()));
@@ -90,12 +88,12 @@ fn links_are_closed_by_newer_ones_and_with_their_lease() {
     assert_eq!(link.cmd("SET other 1"), ok());
     std::thread::sleep(Duration::from_millis(4100));
     link.send("SET other 2");
-    assert_eq!(link.try_read(NOTICE), None, "it is closed");
+    assert!(link.closed());
     assert_eq!(second.cmd("GET other").text(), "1");
     assert_eq!(control.cmd("LARDER UNLINK me unknown"), ok());
     assert_eq!(second.cmd("SET key 3"), ok());
     assert_eq!(control.cmd("LARDER UNLINK me link"), ok());
-    assert_eq!(second.try_read(NOTICE), None, "it is closed");
+    assert!(second.closed());
 }
 
 /// Previously, such a link counted as busy forever, and no coordinator got a new lease.
@@ -107,7 +105,6 @@ fn a_link_that_comes_and_goes_during_a_script_locks_nobody_out() {
     let mut other = node.conn();
     wait_for(
         "the script runs",
-        NOTICE,
         || matches!(other.cmd("GET key"), Value::Error(text) if text.starts_with("BUSY")),
     );
     let lease = |conn: &mut Conn, name: &str| {

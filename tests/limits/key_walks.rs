@@ -1,9 +1,9 @@
 //! Commands that iterate over all keys lock no shard for long, and let the other connections of their worker continue.
 
-use crate::util::{Conn, Server, Value, ok, request, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, Value, ok, request, wait_for};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::Instant;
 
 const KEYS: usize = 150_000;
 
@@ -49,7 +49,8 @@ fn with_others(
             });
         }
         // On a busy machine, the other clients may be delayed.
-        for _ in 0..10 {
+        let began = Instant::now();
+        while !had_turns && began.elapsed() < EVENTUALLY {
             prepare(conn);
             let db = db.to_string();
             let counter: [&[&[u8]]; 2] = [&[b"SELECT", b"0"], &[b"GET", b"n"]];
@@ -59,9 +60,6 @@ fn with_others(
             let replies: Vec<Value> = (0..7).map(|_| conn.read()).collect();
             reply = replies[3].clone();
             had_turns = replies[1] != replies[5];
-            if had_turns {
-                break;
-            }
         }
         over.store(true, Relaxed);
     });
@@ -209,7 +207,7 @@ fn a_database_of_several_is_empty_at_once_and_its_memory_free_soon() {
     assert_eq!(conn.cmd("FLUSHDB ASYNC"), ok());
     check_empty(&mut conn);
     assert_eq!(conn.cmd("SET k:7 new"), ok());
-    wait_for("the memory is free", Duration::from_secs(30), || used(&mut conn) < full / 2);
+    wait_for("the memory is free", || used(&mut conn) < full / 2);
     assert_eq!(conn.cmd("GET k:7").text(), "new");
     assert_eq!(names(conn.cmd("KEYS *")), ["k:7"]);
     // Without ASYNC, the memory is free before the reply.

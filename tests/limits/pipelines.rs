@@ -2,13 +2,10 @@
 
 use crate::commands::Cluster;
 use crate::limits::resident;
-use crate::util::{Server, Value, request, wait_for};
+use crate::util::{EVENTUALLY, Server, Value, request, wait_for};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-
-/// Maximum time for which a client may be unable to write or read. Pauses are normally far shorter.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Runs a case on a node, and on a coordinator over three nodes.
 fn on_both(args: &[&str], case: impl Fn(&Server)) {
@@ -20,8 +17,8 @@ fn on_both(args: &[&str], case: impl Fn(&Server)) {
 
 fn connect(server: &Server) -> TcpStream {
     let stream = TcpStream::connect(&server.addr).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
+    stream.set_write_timeout(Some(EVENTUALLY)).unwrap();
     stream
 }
 
@@ -147,7 +144,7 @@ fn a_slow_reader_is_slowed_down_and_not_closed() {
 fn write_until_closed(server: &Server, request: &[u8], most: usize) -> usize {
     let mut stream = connect(server);
     // The server may work through megabytes of short requests before it reads again.
-    stream.set_write_timeout(Some(4 * PATIENCE)).unwrap();
+    stream.set_write_timeout(Some(2 * EVENTUALLY)).unwrap();
     let (chunk, mut written) = (request.repeat((1 << 20) / request.len() + 1), 0);
     loop {
         match stream.write(&chunk) {
@@ -170,12 +167,12 @@ fn whoever_sends_too_much_without_reading_is_closed_and_the_log_says_so() {
         let written = write_until_closed(server, &set, 320 << 20);
         assert!(written > 256 << 20, "closed after {written} bytes");
         let warning = "client sends requests but does not read the replies: connection closed";
-        wait_for("a warning", PATIENCE, || server.stderr().contains(warning));
+        wait_for("a warning", || server.stderr().contains(warning));
         let log = server.stderr();
         let line = log.lines().find(|line| line.contains(warning)).unwrap();
         assert!(line.contains("WARN") && line.contains("limit=268435456"), "{line}");
         assert!(line.contains("client=\"127.0.0.1:") && line.contains("bytes=268"), "{line}");
-        wait_for("its memory back", PATIENCE, || resident(server) < before + (64 << 20));
+        wait_for("its memory back", || resident(server) < before + (64 << 20));
         assert_eq!(server.conn().cmd("PING"), Value::Simple("PONG".into()));
     });
 }
@@ -187,6 +184,6 @@ fn little_is_read_ahead_before_a_client_has_authenticated() {
         let written = write_until_closed(server, b"PING\r\n", 64 << 20);
         let grown = resident(server).saturating_sub(before);
         assert!(grown < 16 << 20, "{grown} bytes for {written}");
-        wait_for("a warning", PATIENCE, || server.stderr().contains(" limit=1048576"));
+        wait_for("a warning", || server.stderr().contains(" limit=1048576"));
     });
 }

@@ -1,9 +1,9 @@
 //! The directories and files of the releases open whole. Each recorded cluster has loopback addresses of its own.
 
 use super::recorded;
-use crate::cluster::harness::{AGREE, overview, wait_settled};
+use crate::cluster::harness::{overview, wait_settled};
 use crate::tools::run;
-use crate::util::{Server, free_port, larder, ok, wait_for};
+use crate::util::{EVENTUALLY, Server, free_port, larder, ok, wait_for};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -44,11 +44,11 @@ fn goes_on(cluster: &str) {
         let start = |line: &Json| Server::spawn_command(member(&dir, line.as_str().unwrap()));
         let members: Vec<Server> = lines.map(start).collect();
         let mut conn = members[0].conn();
-        wait_for("the same coordinators vote", AGREE, || {
+        wait_for("the same coordinators vote", || {
             voters(&overview(&mut conn)).is_superset(&voters(before))
         });
-        wait_for("the cluster serves", AGREE, || conn.cmd("SET a 1") == ok());
         wait_settled(&members[0], 1);
+        assert_eq!(conn.cmd("SET a 1"), ok());
         let after = overview(&mut conn);
         for field in ["id", "cluster", "nodes"] {
             assert_eq!(after[field], before[field], "{field}");
@@ -116,7 +116,7 @@ fn assert_replies(addr: &str, record: &Json) {
         let (words, expected, began) = (texts(&pair[0]), &pair[1], Instant::now());
         let mut reply = ask(addr, &words);
         // A cluster needs a moment to serve, and to list its functions.
-        while reply != *expected && began.elapsed() < AGREE {
+        while reply != *expected && began.elapsed() < EVENTUALLY {
             reply = ask(addr, &words);
         }
         assert_eq!(reply, *expected, "{words:?}");
@@ -137,7 +137,7 @@ fn replies_the_same(servers: &str) {
         }
         ask(&addr, &stop);
         for server in &mut servers {
-            assert!(server.wait_exit(AGREE).success(), "{}", server.stderr());
+            assert!(server.wait_exit().success(), "{}", server.stderr());
         }
     }
 }
@@ -169,7 +169,7 @@ fn the_backups_of_e5724694() {
         let line = format!("server --bind 127.0.0.1 --port {port} --requirepass secret");
         let (_server, addr) = start_all(&dir, &[line]);
         let ping = ["-a", "secret", "PING"].map(str::to_owned);
-        wait_for("the server", AGREE, || ask(&addr, &ping) == "PONG\n");
+        wait_for("the server", || ask(&addr, &ping) == "PONG\n");
         run(&mut member(&dir, &format!("restore cache.backup {addr} -a secret")), b"").ok();
         assert_replies(&addr, &read(&dir.path().join("stored.json")));
     }
@@ -216,7 +216,7 @@ fn a_newer_format_is_refused_as_newer_and_kept() {
         let file = dir.path().join("coordinator-1").join(name);
         std::fs::write(&file, newer.to_string()).unwrap();
         let (mut server, _) = Server::launch(&mut member(&dir, line));
-        assert_eq!(server.wait_exit(AGREE).code(), Some(1), "{name}");
+        assert_eq!(server.wait_exit().code(), Some(1), "{name}");
         let said = server.last_words();
         assert!(said.contains(&format!("{name} was written by a newer release")), "{said}");
         assert!(!said.contains("damaged"), "{said}");

@@ -146,7 +146,7 @@ impl Clients {
     pub(super) fn advance(&self) {
         let aims: Vec<_> = self.all.iter().map(|it| it.steps.load(Relaxed) + 2 * KEYS).collect();
         for (client, aim) in self.all.iter().zip(aims) {
-            wait_for("the clients", LIMIT, || {
+            wait_for("the clients", || {
                 client.steps.load(Relaxed) > aim || client.thread.is_finished()
             });
         }
@@ -184,8 +184,7 @@ fn outlast(site: &Site, flags: &str, setup: impl FnOnce(&mut Conn), faults: &[Fa
     let (seed, seconds) = seed_and_seconds(0);
     let (mut random, end) =
         (fastrand::Rng::with_seed(seed), Instant::now() + Duration::from_secs(seconds));
-    // Other tests give nodes more time than the default.
-    let flags = &format!("{flags} --backend-timeout-ms 1000 --protected-mode no");
+    let flags = &format!("{flags} {DEFAULT_TIMEOUTS} --protected-mode no");
     let mut servers = site.three(flags);
     setup(&mut servers[0].conn());
     for round in (0..).take_while(|&round| round < faults.len() || Instant::now() < end) {
@@ -279,7 +278,7 @@ fn blocked_clients_wait_while_their_server_cannot_confirm_the_users() {
         });
         conn
     }));
-    wait_for("all block", LIMIT, || {
+    wait_for("all block", || {
         follower.conn().cmd("INFO clients").text().contains("blocked_clients:24")
     });
     // The follower finds the elements when its grant has ended, and before the leader renews the grant.
@@ -305,14 +304,11 @@ fn a_node_without_a_standby_outlasts_a_lease_that_ends_before_its_reply() {
         local last = now() + 40 while now() < last do end return redis.call('incr', KEYS[1])";
     let site = Site::new();
     // One standby makes links keep records, and leaves two owners without one.
-    let starting = [(1, "1"), (2, "0"), (3, "0")]
-        .map(|(number, replicas)| site.machine(number, &format!("--replicas {replicas}")));
-    let servers = starting.map(Starting::ready);
-    site.wait_status(1, |status| {
-        let voters = status["status"]["group"]["voters"].as_array().into_iter().flatten();
-        voters.filter(|it| it["is_voter"] == true).count() == 3
+    let starting = [(1, "1"), (2, "0"), (3, "0")].map(|(number, replicas)| {
+        site.machine(number, &format!("--replicas {replicas} {DEFAULT_TIMEOUTS}"))
     });
-    wait_for("a standby", LIMIT, || site.run("cluster status @1:7379").out.contains("1/3 in sync"));
+    let servers = starting.map(Starting::ready);
+    Settled::machines(3).with_standbys(1).wait(&servers);
     let (status, leader) = (site.run("cluster status @1:7379").out, site.leader());
     let owner = |number| format!("{}:18379", site.host(number));
     let lacks_standby = |number| {
@@ -402,8 +398,9 @@ fn a_machine_is_cut_off_from_the_leader_while_it_holds_locks() {
         for is_watching in [false, true] {
             let site = Site::with_network();
             // Locks that stay as long as other replies are held back would always exceed this threshold.
-            let flags = "--busy-reply-threshold 4700 --backend-timeout-ms 1000 --protected-mode no";
-            let _servers = site.three(flags);
+            let flags =
+                format!("--busy-reply-threshold 4700 {DEFAULT_TIMEOUTS} --protected-mode no");
+            let _servers = site.three(&flags);
             lock_from_a_machine_without_leader(&site, is_watching);
         }
     };

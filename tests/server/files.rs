@@ -55,25 +55,16 @@ fn save(server: &Server, count: usize) {
     assert_eq!(server.conn().cmd("SAVE"), ok());
 }
 
-#[track_caller]
-fn wait_logged(server: &Server, text: &str) {
-    let began = std::time::Instant::now();
-    while !server.stderr().contains(text) {
-        assert!(began.elapsed() < LIMIT, "the log lacks \"{text}\":\n{}", server.stderr());
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// Returns the number of keys that a lone server starts with, or its last words.
 fn try_start(site: &Site, flags: &str) -> Result<i64, String> {
     let line = format!("server --bind @1 --port {PORT} {flags}");
     let Starting(mut server, lines, addr) = site.launch(&line, site.addr(1));
     let is_ready = || lines.try_iter().any(|line| line.starts_with("Ready"));
-    wait_for("the start", LIMIT, || is_ready() || !server.alive());
+    wait_for("the start", || is_ready() || !server.alive());
     if server.alive() {
         return Ok(Conn::tcp(&addr).cmd("DBSIZE").int());
     }
-    assert_eq!(server.wait_exit(LIMIT).code(), Some(1));
+    assert_eq!(server.wait_exit().code(), Some(1));
     Err(server.last_words())
 }
 
@@ -150,7 +141,7 @@ fn an_archive_that_is_unpacked_over_the_directory_wins() {
         copy(&site.path("archive"), &site.path("data"));
         let server = site.alone(&flags);
         assert_eq!(keys(&server), 500, "{flags}");
-        wait_logged(&server, "put back");
+        server.wait_logged(&["put back"]);
         store(&mut server.conn(), 600);
         stop(server);
         assert_eq!(keys(&site.alone(&flags)), 600, "{flags}");
@@ -194,7 +185,7 @@ fn a_backup_job_copies_the_file_that_config_get_names_and_puts_it_back() {
         site.wait_status(1, |status| status["warnings"][0]["kind"] == "outdated_dump");
         assert_eq!(fs::read(site.path("dump.rdb")).unwrap(), DUMP);
         fs::remove_file(site.path("dump.rdb")).unwrap();
-        site.wait_status(1, is_calm);
+        site.wait_status(1, |status| !has_warnings(status));
         stop(server);
         fs::create_dir(site.path("new")).unwrap();
         fs::write(site.path("new/dump.rdb.snapshot"), &backup).unwrap();
@@ -237,7 +228,7 @@ fn rejoin(flags: &str, groups: &[&str]) {
             site.wait_even(&[1, 2, 3]);
             assert_stored(&mut servers[0].conn(), 500);
             if names.starts_with("node-1") && is_noticed {
-                wait_logged(&servers[0], "set aside");
+                servers[0].wait_logged(&["set aside"]);
             }
         }
     }
@@ -281,10 +272,10 @@ fn the_slots_of_a_cluster_wait_if_their_only_copy_is_damaged() {
     Fault::Cut.apply(&log, &log);
     for _ in 0..2 {
         let mut third = start(3).0;
-        wait_logged(&third, "damaged.log is damaged");
+        third.wait_logged(&["damaged.log is damaged"]);
         site.wait_status(3, |status| status["warnings"].to_string().contains("slots_wait"));
         third.signal("TERM");
-        third.wait_exit(LIMIT);
+        third.wait_exit();
     }
     fs::remove_file(site.path("3/node-1/damaged.log")).unwrap();
     fs::write(log, whole).unwrap();
@@ -302,7 +293,7 @@ fn a_server_of_a_cluster_keeps_the_file_of_a_newer_release() {
     newer[17..29].copy_from_slice(&[&versions[..], &sum].concat());
     fs::write(&log, &newer).unwrap();
     let mut first = site.machine(1, LOG).0;
-    assert_eq!(first.wait_exit(LIMIT).code(), Some(1));
+    assert_eq!(first.wait_exit().code(), Some(1));
     assert!(first.last_words().contains("newer release"));
     assert!(fs::read(log).unwrap() == newer);
 }

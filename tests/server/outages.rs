@@ -9,17 +9,19 @@ fn ask(site: &Site, number: usize, line: &str) -> Value {
         // A server closes its connections once.
         let mut conn = Conn::tcp(&site.addr(number));
         conn.send(line);
-        if let Some(reply) = conn.try_read(LIMIT) {
+        if let Some(reply) = conn.try_read(EVENTUALLY) {
             return reply;
         }
     }
 }
 
 fn start(site: &Site) -> [Server; 3] {
-    let flags = |it| format!("--metrics @{it}:9121 --protected-mode no --backend-timeout-ms 1000");
+    let flags = |it| format!("--metrics @{it}:9121 --protected-mode no {DEFAULT_TIMEOUTS}");
     let servers = [1, 2, 3].map(|it| site.machine(it, &flags(it))).map(Starting::ready);
     site.wait_even(&[1, 2, 3]);
     store(&mut servers[0].conn(), 100);
+    // On a busy machine, these writes may have cost an owner its standby.
+    site.wait_even(&[1, 2, 3]);
     servers
 }
 
@@ -27,7 +29,7 @@ fn start(site: &Site) -> [Server; 3] {
 fn wait_service(site: &Site, number: usize, serves: bool) {
     let (pong, role, status) =
         if serves { ("PONG", "master", 200) } else { ("CLUSTERDOWN", "slave", 503) };
-    wait_for(&format!("{role} at {number}"), LIMIT, || {
+    wait_for(&format!("{role} at {number}"), || {
         ask(site, number, "PING").text().starts_with(pong)
             && ask(site, number, "INFO replication").text().contains(&format!("role:{role}"))
             && ask(site, number, "ROLE").items()[0].text() == role
@@ -43,7 +45,7 @@ fn requests_do_not_wait_for_a_majority_that_is_gone() {
     servers[1].kill();
     servers[2].freeze();
     wait_service(&site, 1, false);
-    wait_for("the end of old connections", LIMIT, || idle.closed());
+    assert!(idle.closed());
     let master = ask(&site, 1, "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
     assert!(master.text().starts_with("MASTERDOWN"), "{master:?}");
     let (mut conn, began) = (servers[0].conn(), Instant::now());
@@ -76,9 +78,7 @@ fn a_cluster_with_users_gives_the_same_answers() {
     assert_eq!(ask(&site, 1, "ACL SETUSER app on >secret ~* +@all").text(), "OK");
     let leader = site.leader();
     (1..=3).filter(|&it| it != leader).for_each(|it| servers[it - 1].freeze());
-    wait_for("doubt about the users", LIMIT, || {
-        matches!(ask(&site, leader, "TIME"), Value::Error(_))
-    });
+    wait_for("doubt about the users", || matches!(ask(&site, leader, "TIME"), Value::Error(_)));
     wait_service(&site, leader, false);
     let refusal = ask(&site, leader, "SET k v").text();
     assert!(refusal.starts_with(&ask(&site, leader, "PING").text()), "{refusal}");
@@ -107,7 +107,7 @@ fn no_request_runs_after_its_client_was_sent_away() {
         std::thread::sleep(Duration::from_millis(1500));
         writers.iter_mut().zip(&keys).for_each(|(conn, key)| conn.send(&format!("SET {key} old")));
         for conn in &mut writers {
-            while conn.try_read(LIMIT).is_some() {}
+            while conn.try_read(EVENTUALLY).is_some() {}
             assert!(conn.closed());
         }
         site.set_dropped(one, other, false);
@@ -139,10 +139,10 @@ fn wait_balanced(proxy: &Server, count: usize) {
         let mut conn = Conn::try_tcp(&proxy.addr)?;
         conn.send_all(&[format!("EXISTS{keys}"), "SENTINEL MYID".to_owned()]);
         conn.try_read(Duration::from_secs(1)).filter(|it| *it == Value::Int(100))?;
-        Some(conn.try_read(LIMIT)?.text())
+        Some(conn.try_read(EVENTUALLY)?.text())
     };
     let servers = || (0..6).map(served_by).collect::<Option<std::collections::BTreeSet<_>>>();
-    wait_for("HAProxy", LIMIT, || servers().is_some_and(|it| it.len() == count));
+    wait_for("HAProxy", || servers().is_some_and(|it| it.len() == count));
 }
 
 #[test]

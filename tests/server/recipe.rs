@@ -28,8 +28,10 @@ fn the_recipe_works_without_a_warning() {
     let line = &blocks.iter().find(|(_, code)| code.contains("larder server")).unwrap().1;
     let start = |number: usize| {
         let script = format!("exec {}", line.replace("/var/lib/larder", &number.to_string()));
-        let (server, lines) =
-            Server::launch(shell(&site, &script).env("ADDRESS", site.host(number)));
+        let mut command = shell(&site, &script);
+        // On a busy machine, an owner would warn that it has dropped its standby.
+        command.env("ADDRESS", site.host(number)).env("LARDER_STANDBY_TIMEOUT", "2000");
+        let (server, lines) = Server::launch(&mut command);
         Starting(server, lines, format!("{}:6379", site.host(number)))
     };
     let (mut servers, mut exports, mut printed) = (Vec::new(), String::new(), String::new());
@@ -44,10 +46,10 @@ fn the_recipe_works_without_a_warning() {
         let python = format!("{} <<'END'\n{code}END", interpreter().display());
         let script = if language == "python" { python } else { format!("{exports}{code}") };
         if code.contains("cluster status") {
-            let status = || run_within(&mut shell(&site, &script), b"", LIMIT).out;
-            wait_for("the standbys", LIMIT, || status().contains("3/3 in sync"));
+            let status = || run_within(&mut shell(&site, &script), b"", EVENTUALLY).out;
+            wait_for("the standbys", || status().contains("3/3 in sync"));
         }
-        let output = run_within(&mut shell(&site, &script), b"", 2 * LIMIT);
+        let output = run_within(&mut shell(&site, &script), b"", 2 * EVENTUALLY);
         assert_eq!(output.code, Some(0), "{code}{}{}", output.out, output.err);
         assert!(
             !(output.err + &output.out).to_lowercase().contains("warning"),
@@ -58,10 +60,10 @@ fn the_recipe_works_without_a_warning() {
         exports.extend(code.split_inclusive('\n').filter(|it| it.trim().starts_with("export")));
     }
     assert!(
-        printed.contains("the machine has left") && servers[1].wait_exit(LIMIT).success(),
+        printed.contains("the machine has left") && servers[1].wait_exit().success(),
         "{printed}"
     );
     let get =
         format!("{exports}larder client rediss://{} --cacert tls.crt get greeting", site.host(4));
-    assert_eq!(run_within(&mut shell(&site, &get), b"", LIMIT).ok().trim(), "hello");
+    assert_eq!(run_within(&mut shell(&site, &get), b"", EVENTUALLY).ok().trim(), "hello");
 }

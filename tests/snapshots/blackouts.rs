@@ -5,10 +5,9 @@
 use super::disk::Disk;
 use super::transfers::{Transfers, audit, await_progress};
 use super::*;
-use crate::cluster::group::wait_voters;
 use crate::cluster::harness::{Cluster, Home, Member};
 use crate::cluster::load::seed_and_seconds;
-use crate::cluster::standbys::{logs, pairs, wait_in_sync};
+use crate::cluster::standbys::{logs, pairs};
 use std::thread::sleep;
 use std::time::Instant;
 
@@ -36,7 +35,8 @@ fn start(policy: &str, standbys: usize) -> (Cluster, Vec<Disk>) {
     let disks: Vec<Disk> = (0..MACHINES + standbys).map(|_| Disk::new()).collect();
     let node = |(at, disk): (usize, &Disk)| {
         let line = format!(
-            "--appendonly yes --appendfsync {policy} --auto-aof-rewrite-min-size 100kb --zone z{}",
+            "--appendonly yes --appendfsync {policy} --auto-aof-rewrite-min-size 100kb --zone z{} \
+             --standby-timeout 8000",
             at % MACHINES
         );
         let flags: Vec<&str> =
@@ -46,10 +46,8 @@ fn start(policy: &str, standbys: usize) -> (Cluster, Vec<Disk>) {
     };
     let nodes = disks.iter().enumerate().map(node).collect();
     let cluster = Cluster { coordinators, nodes, home };
-    cluster.wait_settled(MACHINES);
-    wait_voters(&cluster, MACHINES, None);
-    wait_in_sync(&cluster, standbys);
-    cluster.wait_for_silent_nodes(2000);
+    cluster.wait_settled_with_standbys(MACHINES, standbys);
+
     cluster.store_small_keys(KEYS);
     let synced = cluster.conn().cmd(&format!("WAITAOF 1 {} 0", standbys.min(1)));
     assert_eq!(synced.items(), [Value::Int(1), Value::Int(standbys.min(1) as i64)]);
@@ -67,11 +65,11 @@ fn cut(cluster: &mut Cluster, disks: &[Disk], random: &mut fastrand::Rng) {
 /// Undoes [`Plot::Move`]. A standby that takes over inherits the lowered share, and keeps it until its own `maxmemory`
 /// changes.
 fn restore_shares(cluster: &Cluster) {
-    let (mut conn, limit) = (cluster.conn(), Duration::from_secs(60));
+    let mut conn = cluster.conn();
     // Until then, the coordinator may have no table, or an outdated one.
-    wait_for("a key is served", limit, || matches!(conn.cmd("GET small:0"), Value::Bulk(_)));
+    wait_for("a key is served", || matches!(conn.cmd("GET small:0"), Value::Bulk(_)));
     let about_usual = format!("CONFIG SET maxmemory {}", (100 << 20) + 1);
-    wait_for("the table has the usual maxmemory", limit, || {
+    wait_for("the table has the usual maxmemory", || {
         let overview = cluster.authority().overview();
         let owners = overview["nodes"].as_array().unwrap().iter().map(|it| &it[0]);
         let lowered = Vec::from_iter(owners.filter(|it| it["capacity"] == 50 << 20));
@@ -93,7 +91,10 @@ fn history(
 ) -> Option<String> {
     let (mut random, standbys) = (fastrand::Rng::with_seed(seed), disks.len() - MACHINES);
     for (round, plot) in plots.enumerate() {
-        wait_in_sync(&cluster, standbys);
+        cluster.wait_settled_with_standbys(MACHINES, standbys);
+        if plot == Plot::Loss {
+            cluster.wait_for_silent_nodes(2000);
+        }
         let transfers = Transfers::begin(&cluster.authority().server);
         await_progress(&mut cluster.conn());
         let owner = pairs(&cluster).first().map_or(round % MACHINES, |pair| pair.0);
@@ -191,7 +192,7 @@ fn a_member_whose_disk_fails_refuses_writes_and_can_hand_its_keys_over() {
     let key = cluster.owned_keys("own", 1).swap_remove(0).remove(0);
     disks[0].set("failing", true);
     let mut conn = cluster.conn();
-    wait_for("writes are refused", LIMIT, || {
+    wait_for("writes are refused", || {
         conn.cmd(&format!("SET {key} v")).text().starts_with("MISCONF")
     });
     assert_eq!(info(&mut conn, "aof_last_write_status"), "err");

@@ -1,7 +1,7 @@
 //! What servers tell systemd, played by a socket of the test.
 
-use crate::cluster::harness::{AGREE, Home, wait_settled};
-use crate::util::{Server, free_addr, larder, ok};
+use crate::cluster::harness::{Home, wait_settled};
+use crate::util::{EVENTUALLY, Server, free_addr, larder, ok};
 use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Instant;
@@ -18,7 +18,7 @@ impl Unit {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
-        socket.set_read_timeout(Some(3 * AGREE)).unwrap();
+        socket.set_read_timeout(Some(EVENTUALLY)).unwrap();
         let (sender, messages) = sync_channel(1000);
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
@@ -38,7 +38,7 @@ impl Unit {
     /// Returns the next messages, up to one with this text.
     #[track_caller]
     fn until(&self, text: &str) -> String {
-        let (mut all, deadline) = (String::new(), Instant::now() + AGREE);
+        let (mut all, deadline) = (String::new(), Instant::now() + EVENTUALLY);
         while !all.contains(text) {
             let left = deadline.saturating_duration_since(Instant::now());
             let Ok(message) = self.messages.recv_timeout(left) else {
@@ -89,7 +89,7 @@ fn a_member_starts_before_the_others_and_stays_removed_after_a_loss() {
     authority.server.kill();
     node.server.signal("TERM");
     assert!(node.until("STATUS=handing").contains("EXTEND_TIMEOUT_USEC="));
-    assert_eq!(node.server.wait_exit(AGREE).code(), Some(3), "{}", node.server.stderr());
+    assert_eq!(node.server.wait_exit().code(), Some(3), "{}", node.server.stderr());
     for unit in [
         include_str!("../../deploy/larder.service"),
         include_str!("../../deploy/roles/larder-node.service"),
@@ -104,7 +104,7 @@ fn a_missing_socket_does_not_stop_the_server() {
     let mut command = larder(&["node", "127.0.0.1:0"]);
     command.env("NOTIFY_SOCKET", directory.path().join("missing"));
     let mut server = Server::spawn_command(command);
-    crate::util::wait_for("a warning", AGREE, || server.stderr().contains("NOTIFY_SOCKET"));
+    crate::util::wait_for("a warning", || server.stderr().contains("NOTIFY_SOCKET"));
     assert_eq!(server.conn().cmd("SET key value"), ok());
     assert!(server.terminate().success());
 }

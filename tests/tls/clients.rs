@@ -1,7 +1,9 @@
 //! Clients of the TLS port and of HTTPS, and Larder's own commands.
 
-use super::{CLIENT, LIMIT, Site, await_log, check_has, large};
-use crate::util::{Conn, Server, Value, busy, free_addr, free_port, ok, request, wait_for};
+use super::{CLIENT, Site, await_log, check_has, large};
+use crate::util::{
+    Conn, EVENTUALLY, Server, Value, busy, free_addr, free_port, ok, request, wait_for,
+};
 use std::io::Read;
 use std::net::TcpStream;
 use std::process::Command;
@@ -30,7 +32,7 @@ fn a_client_that_reads_late_and_sends_no_close_notify_gets_all_replies() {
     assert_eq!(conn.args(&[b"SET", b"k", &value]), ok());
     conn.send_raw(b"GET k\r\nGET k\r\n");
     conn.finish();
-    wait_for("the socket is full", LIMIT, || other.cmd("CLIENT LIST").text().contains("cmd=get"));
+    wait_for("the socket is full", || other.cmd("CLIENT LIST").text().contains("cmd=get"));
     let value = Value::Bulk(value);
     assert!(conn.read() == value && conn.read() == value);
     assert!(conn.closed());
@@ -85,7 +87,7 @@ fn unfinished_handshakes_are_bounded_in_number_and_time() {
     await_log(&node, "too many handshakes");
     assert!(site.admits(&node, CLIENT));
     for mut socket in silent {
-        socket.set_read_timeout(Some(LIMIT)).unwrap();
+        socket.set_read_timeout(Some(EVENTUALLY)).unwrap();
         assert_eq!(socket.read(&mut [0]).unwrap(), 0);
     }
 }

@@ -1,9 +1,7 @@
 //! Clients that take fill leases (LEASEGET), or wait for them.
 
-use super::{Conn, Server, Value, wait_for};
-use std::time::{Duration, Instant};
-
-const LONG: Duration = Duration::from_secs(60);
+use super::{Conn, Server, Value, wait_for, wait_ok};
+use std::time::Duration;
 
 /// Returns the reply to a hit.
 pub fn hit(value: &str) -> Value {
@@ -51,7 +49,6 @@ pub fn wait_blocked(servers: &[&Server], count: usize) {
             .parse()
             .unwrap()
     };
-    let deadline = Instant::now() + LONG;
     let state = |server: &&Server| {
         format!(
             "{} blocked\n{}{}",
@@ -60,14 +57,12 @@ pub fn wait_blocked(servers: &[&Server], count: usize) {
             server.stderr()
         )
     };
-    while servers.iter().map(blocked).sum::<usize>() != count {
-        assert!(
-            Instant::now() < deadline,
-            "not {count}:\n{}",
-            servers.iter().map(state).collect::<String>()
-        );
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_ok(|| {
+        if servers.iter().map(blocked).sum::<usize>() == count {
+            return Ok(());
+        }
+        Err(format!("not {count}:\n{}", servers.iter().map(state).collect::<String>()))
+    });
 }
 
 /// Connects the only blocked clients of a server.
@@ -81,7 +76,7 @@ pub fn waiters(server: &Server, key: &str, count: usize) -> Vec<Conn> {
 #[track_caller]
 pub fn next_holder(conns: &mut Vec<Conn>) -> String {
     let mut found = None;
-    wait_for("a client gets the lease", LONG, || {
+    wait_for("a client gets the lease", || {
         let mut all = conns.iter_mut().enumerate();
         found = all.find_map(|(at, conn)| Some((at, conn.try_read(Duration::from_millis(1))?)));
         found.is_some()

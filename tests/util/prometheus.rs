@@ -1,12 +1,9 @@
 //! A real Prometheus that scrapes servers of a test.
 
 use super::http::get;
-use super::{Server, free_addr, wait_for};
+use super::{Server, free_addr, wait_for, wait_ok};
 use serde_json::Value as Json;
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-const LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Prometheus {
     pub process: Server,
@@ -31,7 +28,7 @@ impl Prometheus {
         command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
         command.arg(format!("--web.listen-address={addr}")).current_dir(folder.path());
         let prometheus = Prometheus { process: Server::program(command, &addr), _folder: folder };
-        wait_for("Prometheus is ready", LIMIT, || get(&addr, "/-/ready").status == 200);
+        wait_for("Prometheus is ready", || get(&addr, "/-/ready").status == 200);
         prometheus.wait_value("sum(up)", targets.len());
         prometheus
     }
@@ -53,15 +50,13 @@ impl Prometheus {
     /// Waits until an expression has just this value.
     #[track_caller]
     pub fn wait_value(&self, expression: &str, expected: usize) {
-        let began = Instant::now();
-        loop {
+        wait_ok(|| {
             let values = self.query(expression);
-            if values == [expected.to_string()] {
-                return;
-            }
-            assert!(began.elapsed() < LIMIT, "{expression} is {values:?}, not {expected}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            let has_it = values == [expected.to_string()];
+            has_it
+                .then_some(())
+                .ok_or_else(|| format!("{expression} is {values:?}, not {expected}"))
+        });
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::{ask, done, is_error, refused, served};
 use crate::cluster::group::wait_voters;
-use crate::cluster::harness::{AGREE, Cluster, cluster_command, cluster_status};
-use crate::util::{Conn, Server, ok, wait_for};
+use crate::cluster::harness::{Cluster, cluster_command, cluster_status};
+use crate::util::{Conn, EVENTUALLY, Server, ok, wait_for};
 
 const APP: &str = "AUTH app secret";
 const ADMIN: &str = "AUTH default letmein";
@@ -19,7 +19,7 @@ fn log_in(server: &Server) -> Conn {
 /// Checks that the next reply is an error, or that the connection is closed.
 #[track_caller]
 fn not_admitted(conn: &mut Conn) {
-    let reply = conn.try_read(AGREE);
+    let reply = conn.try_read(EVENTUALLY);
     assert!(reply.iter().all(|reply| is_error(reply, "")), "{reply:?}");
 }
 
@@ -58,7 +58,7 @@ fn only_users_make_a_coordinator_need_the_authority() {
     let (authority, follower) = (&cluster.authority().server, &cluster.coordinators[1].server);
     let cut_off = || {
         authority.freeze();
-        wait_for("it has noticed", AGREE, || cluster_status(&follower.addr).0 == Some(3));
+        wait_for("it has noticed", || cluster_status(&follower.addr).0 == Some(3));
     };
     done(authority, &["CONFIG SET maxmemory-policy noeviction"]);
     cut_off();
@@ -67,7 +67,7 @@ fn only_users_make_a_coordinator_need_the_authority() {
 
     // So nothing would stop it from serving without the first user.
     follower.freeze();
-    wait_for("it is named", AGREE, || {
+    wait_for("it is named", || {
         let reply = authority.conn().cmd(DEFINE_APP);
         assert_ne!(reply, ok());
         is_error(&reply, &follower.addr)
@@ -77,12 +77,12 @@ fn only_users_make_a_coordinator_need_the_authority() {
 
     let mut conn = log_in(follower);
     cut_off();
-    wait_for("it refuses", AGREE, || is_error(&conn.cmd("ECHO served"), "CLUSTERDOWN"));
+    wait_for("it refuses", || is_error(&conn.cmd("ECHO served"), "CLUSTERDOWN"));
     assert_eq!(conn.cmd("MULTI").text(), "OK", "later commands must not run outside it");
     assert!(is_error(&conn.cmd("EXEC"), "EXECABORT"));
     assert_eq!(conn.cmd("PING").text(), "PONG");
     authority.thaw();
-    wait_for("the connection works again", AGREE, || conn.cmd("ECHO served").text() == "served");
+    wait_for("the connection works again", || conn.cmd("ECHO served").text() == "served");
 }
 
 #[test]
@@ -90,9 +90,7 @@ fn neither_a_new_member_nor_a_lost_directory_opens_default() {
     let mut cluster = Cluster::start(1);
     done(&cluster.authority().server, &["ACL SETUSER default resetpass >letmein"]);
     let copy = || std::fs::read_to_string(format!("{}/metadata.json", cluster.nodes[0].data));
-    wait_for("the node has a copy", AGREE, || {
-        copy().is_ok_and(|text| text.contains("user default"))
-    });
+    wait_for("the node has a copy", || copy().is_ok_and(|text| text.contains("user default")));
     assert!(!copy().unwrap().contains("letmein"));
     cluster.coordinators[0].server.kill();
     cluster.nodes[0].server.kill();
@@ -102,7 +100,7 @@ fn neither_a_new_member_nor_a_lost_directory_opens_default() {
     early.cmd("PING");
     cluster.nodes[0].restart();
     refused(&cluster.nodes[0].server, &["DBSIZE"], "NOAUTH");
-    assert!(early.try_read(AGREE).is_none() && early.closed());
+    assert!(early.try_read(EVENTUALLY).is_none() && early.closed());
     done(&cluster.authority().server, &[ADMIN, "SET key value"]);
     refused(&cluster.authority().server, &["GET key"], "NOAUTH");
 
@@ -111,7 +109,7 @@ fn neither_a_new_member_nor_a_lost_directory_opens_default() {
     let mut early = new.server.conn();
     assert!(is_error(&early.cmd("SHUTDOWN"), "CLUSTERDOWN"));
     cluster.authority().server.thaw();
-    assert!(early.try_read(AGREE).is_none() && early.closed());
+    assert!(early.try_read(EVENTUALLY).is_none() && early.closed());
     refused(&new.server, &["GET key"], "NOAUTH");
     done(&new.server, &[ADMIN, "SET key value"]);
 }
@@ -127,7 +125,7 @@ fn up_takes_its_first_users_from_a_file_and_keeps_changes_over_a_stop() {
     done(&up, &[DEFINE_APP, APP, "SET app:1 kept"]);
     assert_eq!(served(&up, &["ACL DELUSER second nobody"]).int(), 1);
     cluster_command(&["stop", &up.addr]);
-    assert!(up.wait_exit(AGREE).success());
+    assert!(up.wait_exit().success());
     let up = start();
     assert_eq!(served(&up, &[APP, "GET app:1"]).text(), "kept");
     refused(&up, &[APP, "EVAL \"return redis.call('get', '{app:1}x')\" 1 app:1"], "");

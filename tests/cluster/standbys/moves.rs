@@ -3,9 +3,9 @@
 use super::counters::Counters;
 use super::switchover::{patient, switch};
 use super::{logs, standby_of, start};
-use crate::cluster::harness::{AGREE, cluster_command, overview};
+use crate::cluster::harness::{cluster_command, overview};
 use crate::cluster::load::seed_and_seconds;
-use crate::util::{Value, ok, wait_for};
+use crate::util::{EVENTUALLY, Value, ok, wait_for};
 use std::time::{Duration, Instant};
 
 const KEYS: usize = 3000;
@@ -24,7 +24,7 @@ fn a_standby_has_the_keys_that_came_and_not_those_that_went() {
     for node in [2, spare] {
         let output = cluster_command(&["leave", &cluster.nodes[node].server.addr, &coordinator]);
         assert_eq!(output.contains("owns no slots"), node == spare, "{output}");
-        assert!(cluster.nodes[node].server.wait_exit(AGREE).success(), "{}", logs(&cluster));
+        assert!(cluster.nodes[node].server.wait_exit().success(), "{}", logs(&cluster));
         cluster.wait_settled(1);
     }
     switch(&cluster, 0);
@@ -44,7 +44,7 @@ fn try_kill(victim: usize, at_handover: bool, delay: Duration) -> bool {
     let (counters, mut conn) = (Counters::start(cluster.conn()), cluster.conn());
     standby_of(&cluster, victim);
     assert_eq!(conn.cmd(&format!("LARDER LEAVE {}", cluster.nodes[0].id)), ok());
-    let (before, deadline) = (overview(&mut conn)["nodes"].clone(), Instant::now() + AGREE);
+    let (before, deadline) = (overview(&mut conn)["nodes"].clone(), Instant::now() + EVENTUALLY);
     while at_handover && overview(&mut conn)["nodes"] == before && cluster.nodes[0].server.alive() {
         assert!(Instant::now() < deadline, "{}", logs(&cluster));
         std::thread::sleep(Duration::from_micros(500));
@@ -53,7 +53,7 @@ fn try_kill(victim: usize, at_handover: bool, delay: Duration) -> bool {
     cluster.nodes[victim].server.kill();
     let names: String = (0..KEYS).map(|n| format!(" small:{n}")).collect();
     let mut found = ok();
-    wait_for("all slots to be served", AGREE, || {
+    wait_for("all slots to be served", || {
         found = conn.cmd(&format!("EXISTS{names}"));
         matches!(found, Value::Int(_))
     });
@@ -62,7 +62,7 @@ fn try_kill(victim: usize, at_handover: bool, delay: Duration) -> bool {
     }
     assert_eq!(found.int(), KEYS as i64, "{}", logs(&cluster));
     if victim == 1 {
-        assert!(cluster.nodes[0].server.wait_exit(AGREE).success(), "{}", logs(&cluster));
+        assert!(cluster.nodes[0].server.wait_exit().success(), "{}", logs(&cluster));
     }
     counters.stop();
     cluster.assert_small_keys(KEYS);

@@ -2,8 +2,8 @@
 
 use crate::cluster::load::Stop;
 use crate::cluster::partition::{Side, enter};
-use crate::server::{LIMIT, PORT};
-use crate::util::{Conn, Value, ok, wait_for};
+use crate::server::PORT;
+use crate::util::{Conn, EVENTUALLY, Value, ok, wait_for};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -163,7 +163,7 @@ impl Client {
 
     fn read(&mut self, line: &str) -> Option<Value> {
         let conn = self.conn.as_mut()?;
-        let reply = conn.try_read(LIMIT);
+        let reply = conn.try_read(EVENTUALLY);
         let kind = match &reply {
             None => {
                 assert!(conn.closed(), "no reply to {line}");
@@ -340,7 +340,7 @@ impl Clients {
         sleep(Duration::from_secs(1));
         let before = Vec::from_iter(self.threads.iter().map(|it| it.1.load(SeqCst)));
         for ((thread, rounds), before) in self.threads.iter().zip(before) {
-            wait_for("each client is served", LIMIT, || {
+            wait_for("each client is served", || {
                 assert!(!thread.is_finished(), "a client has failed");
                 rounds.load(SeqCst) > before + 1
             });

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster::harness::{Home, Member, wait_settled};
+use crate::util::EVENTUALLY;
 
 const COUNT: usize = 6000;
 /// What the authority has stored at each step.
@@ -19,8 +20,7 @@ fn start(owners: usize, all: usize, flags: &[&str]) -> Cluster {
     };
     let nodes = (0..all).map(node).collect();
     let cluster = Cluster { coordinators: vec![authority, follower], nodes, home };
-    cluster.wait_settled(owners);
-    wait_in_sync(&cluster, all - owners);
+    cluster.wait_settled_with_standbys(owners, all - owners);
     store(&mut cluster.conn(), "q:", COUNT);
     cluster
 }
@@ -37,7 +37,7 @@ fn change_up_to(cluster: &Cluster, step: usize) -> Conn {
     let (mut operator, began) = (cluster.coordinators[1].server.conn(), std::time::Instant::now());
     operator.send(&request);
     while !steps[step..].iter().any(|step| read().contains(step)) {
-        assert!(began.elapsed() < AGREE, "{}", standbys::logs(cluster));
+        assert!(began.elapsed() < EVENTUALLY, "{}", standbys::logs(cluster));
         if operator.try_read(std::time::Duration::from_micros(200)).is_some_and(|it| it != ok()) {
             operator.send(&request);
         }
@@ -102,7 +102,7 @@ fn final_snapshots_have_the_copies() {
         let _operator = change_up_to(&cluster, step);
         cluster.authority().server.freeze();
         cluster.nodes.iter().for_each(|node| node.server.signal("TERM"));
-        cluster.nodes.iter_mut().for_each(|node| assert!(node.server.wait_exit(AGREE).success()));
+        cluster.nodes.iter_mut().for_each(|node| assert!(node.server.wait_exit().success()));
         cluster.authority().server.thaw();
         cluster.nodes.iter_mut().for_each(Member::restart);
         cluster.wait_settled(3);
