@@ -217,3 +217,7 @@ pub use extensions::model::{check_json, check_stored};
 pub use search::model::check_search;
 #[cfg(fuzzing)]
 pub use {config::file::fuzz as fuzz_config, persistence::fuzz as fuzz_snapshot};
+
+/// How long a unit test waits for something that must happen, on a busy machine.
+#[cfg(test)]
+const EVENTUALLY: std::time::Duration = std::time::Duration::from_secs(60);

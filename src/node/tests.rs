@@ -6,6 +6,7 @@ mod large;
 mod redis;
 
 use super::Node;
+use crate::EVENTUALLY;
 use crate::cluster::{
     Asked, ClusterHandle, ClusterTable, Fence, INTERNAL_USER, Member, NodeId, Secret, now_ms,
 };
@@ -110,7 +111,7 @@ struct Conn(TcpStream, Vec<u8>);
 impl Conn {
     fn to(address: &str) -> Self {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
         Conn(stream, Vec::new())
     }
 
@@ -330,7 +331,7 @@ fn links_are_known_until_they_end() {
     drop((one, three));
     let gone = std::time::Instant::now();
     while !wait(6) {
-        assert!(gone.elapsed() < Duration::from_secs(5));
+        assert!(gone.elapsed() < EVENTUALLY);
     }
 }
 

@@ -1,6 +1,7 @@
 //! A test bench: a coordinator whose slot tables come from the test, with fake nodes and clients.
 
 use super::fake::{Fake, World};
+use crate::EVENTUALLY;
 use crate::cluster::{
     ClusterHandle, ClusterTable, Member, NodeId, Order, Route, Secret, SlotTable,
 };
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// How long nodes may be silent, and how long requests may wait for a slot.
+/// The timeout for tests whose subject it is: how long nodes may be silent, and how long requests may wait for a slot.
 pub(super) const PATIENCE: Duration = Duration::from_millis(400);
 
 pub(super) struct Bench {
@@ -38,8 +39,10 @@ impl Bench {
         let world = Arc::<World>::default();
         let fakes = (0..nodes).map(|number| Fake::start(number, &world)).collect();
         let config = Config::default();
+        // A test that waits in vain must fail before this timeout ends the wait.
+        let backend_ms = 2 * EVENTUALLY.as_millis();
         for (id, value) in
-            [(Setting::BackendTimeoutMs, PATIENCE.as_millis()), (Setting::ConnectTimeoutMs, 10_000)]
+            [(Setting::BackendTimeoutMs, backend_ms), (Setting::ConnectTimeoutMs, 10_000)]
         {
             config.set(&PARAMS[id as usize], &value.to_string()).unwrap();
         }
@@ -167,7 +170,7 @@ impl Client {
 
     /// Returns the next reply, with line ends replaced by spaces.
     pub(super) fn reply(&mut self) -> String {
-        self.reply_within(Duration::from_secs(20)).expect("a reply")
+        self.reply_within(EVENTUALLY).expect("a reply")
     }
 
     /// Returns the next reply, if it arrives in time.

@@ -1,5 +1,6 @@
 //! A fake node: logs the requests that it receives, and replies from keys that all fake nodes share.
 
+use crate::EVENTUALLY;
 use crate::cluster::{Challenge, Secret};
 use crate::resp::Framer;
 use crate::resp::raw::{elements, text};
@@ -286,7 +287,7 @@ impl Fake {
 pub(super) fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
     let start = Instant::now();
     while !done() {
-        assert!(start.elapsed() < Duration::from_secs(20), "timed out waiting for: {what}");
+        assert!(start.elapsed() < EVENTUALLY, "timed out waiting for: {what}");
         sleep(Duration::from_micros(200));
     }
 }

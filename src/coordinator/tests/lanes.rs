@@ -1,6 +1,6 @@
 //! Clients that watch keys or wait for streams, while slots move and nodes leave.
 
-use super::bench::Bench;
+use super::bench::{Bench, PATIENCE};
 use super::fake::{Fake, Link, wait_for};
 use crate::cluster::slot_of;
 use std::sync::Arc;
@@ -19,7 +19,6 @@ fn link_with(fake: &Fake, request: &str) -> Arc<Link> {
 #[test]
 fn a_transaction_in_stages_finds_its_nodes_in_the_next_table() {
     let mut bench = Bench::with_members(3, 1);
-    bench.allow(Duration::from_secs(20));
     bench.give("b", Some(1));
     bench.give("c", Some(2));
     bench.settle();
@@ -105,7 +104,6 @@ fn watched_keys_count_as_changed_when_the_connection_has_broken() {
 #[test]
 fn a_broken_connection_is_closed_at_the_node_by_a_new_one() {
     let bench = Bench::with_members(1, 1);
-    bench.allow(Duration::from_secs(20));
     let (mut client, fake) = (bench.client(), &bench.fakes[0]);
     for line in ["WATCH k", "MULTI", "KEYS *"] {
         assert!(client.ask(line).starts_with('+'), "{line}");
@@ -131,7 +129,6 @@ fn a_broken_connection_is_closed_at_the_node_by_a_new_one() {
 fn a_broken_connection_is_closed_through_the_control_link_if_no_new_one_can_be_opened() {
     for lines in [&["KEYS *"][..], &["WATCH k", "MULTI", "KEYS *", "EXEC"]] {
         let bench = Bench::with_members(1, 1);
-        bench.allow(Duration::from_secs(20));
         let (mut client, fake) = (bench.client(), &bench.fakes[0]);
         let (last, before) = lines.split_last().unwrap();
         for line in before {
@@ -155,6 +152,7 @@ fn a_broken_connection_is_closed_through_the_control_link_if_no_new_one_can_be_o
 #[test]
 fn a_connection_for_subscriptions_that_is_stuck_is_opened_again() {
     let bench = Bench::with_members(1, 1);
+    bench.allow(PATIENCE);
     let mut client = bench.client();
     assert_eq!(client.ask("SET k 1"), "+OK");
     bench.fakes[0].ignores_next.store(true, SeqCst);

@@ -13,6 +13,7 @@ const SOON: Duration = Duration::from_millis(30);
 #[test]
 fn every_link_announces_the_table_also_when_it_is_idle() {
     let mut bench = Bench::with_members(2, 2);
+    bench.allow(PATIENCE);
     let mut client = bench.client();
     client.send(&["HELLO 3", "GET k"]);
     client.reply();
@@ -95,6 +96,7 @@ fn no_request_comes_before_its_table_is_announced() {
 #[test]
 fn links_to_nodes_that_are_gone_end() {
     let mut bench = Bench::with_members(3, 1);
+    bench.allow(PATIENCE);
     let mut client = bench.client();
     let (first, second) = (bench.fakes[0].link(0), bench.fakes[1].link(0));
     assert_eq!(client.ask("SET k 0"), "+OK");

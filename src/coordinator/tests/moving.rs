@@ -27,7 +27,6 @@ const LINES: [&str; 8] = [
 #[test]
 fn requests_wait_for_the_first_table() {
     let mut bench = Bench::start(1, 1);
-    bench.allow(Duration::from_secs(20));
     let mut waiting = LINES.map(|line| {
         let mut client = bench.client();
         client.send(&[line]);
@@ -50,7 +49,6 @@ fn requests_wait_for_the_first_table() {
 #[test]
 fn a_script_is_looked_up_once_there_is_a_table() {
     let mut bench = Bench::start(1, 1);
-    bench.allow(Duration::from_secs(20));
     let mut client = bench.client();
     let digest = "0".repeat(40);
     client.send(&[&format!("EVALSHA {digest} 1 k")]);
@@ -63,6 +61,7 @@ fn a_script_is_looked_up_once_there_is_a_table() {
 #[test]
 fn without_a_table_waiting_ends() {
     let bench = Bench::start(1, 1);
+    bench.allow(PATIENCE);
     let mut client = bench.client();
     for line in ["GET k", "DBSIZE"] {
         let began = Instant::now();
@@ -123,7 +122,6 @@ fn requests_wait_for_an_owner_and_go_in_order() {
 #[test]
 fn waiting_requests_disturb_no_subscribers() {
     let mut bench = Bench::with_members(2, 1);
-    bench.allow(Duration::from_secs(20));
     let (mut subscriber, mut other, mut reader) = (bench.client(), bench.client(), bench.client());
     for client in [&mut subscriber, &mut other] {
         assert_eq!(client.ask("SUBSCRIBE news"), "*3 $9 subscribe $4 news :1");
@@ -144,7 +142,6 @@ fn waiting_requests_disturb_no_subscribers() {
 #[test]
 fn nothing_overtakes_a_request_without_keys() {
     let mut bench = Bench::with_members(2, 1);
-    bench.allow(Duration::from_secs(20));
     let (mut client, mut other) = (bench.client(), bench.client());
     for line in ["SWAPDB 0 1", "FLUSHALL", "PUBLISH k x", "EVAL x 0"] {
         // An EVAL without keys belongs to slot 0.
@@ -171,6 +168,7 @@ fn nothing_overtakes_a_request_without_keys() {
 #[test]
 fn waiting_ends() {
     let mut bench = Bench::with_members(2, 1);
+    bench.allow(PATIENCE);
     bench.give("k", None);
     bench.settle();
     let mut client = bench.client();
@@ -198,7 +196,6 @@ fn waiting_ends() {
 #[test]
 fn a_request_that_waits_ends_with_its_killed_client() {
     let mut bench = Bench::with_members(2, 1);
-    bench.allow(Duration::from_secs(20));
     bench.give("k", None);
     bench.settle();
     let (mut killed, mut other) = (bench.client(), bench.client());
@@ -243,6 +240,7 @@ fn transactions_wait_as_a_whole() {
 #[test]
 fn a_transaction_that_waits_in_vain_changes_nothing() {
     let mut bench = Bench::with_members(2, 1);
+    bench.allow(PATIENCE);
     bench.give("k", None);
     bench.settle();
     let mut client = bench.client();
@@ -292,7 +290,6 @@ fn nothing_is_lost_or_reordered_while_tables_change() {
     const FLIPS: usize = 400;
     let mut bench = Bench::with_members(3, 2);
     // On a busy machine, requests that need both halves may wait for many tables.
-    bench.allow(Duration::from_secs(60));
     // The two halves of the slots move separately, and MGET uses keys of both.
     let halves = [0..8192u16, 8192..16384];
     let mut owner = [0u16, 0];
@@ -388,7 +385,6 @@ fn keys(number: usize) -> [String; 2] {
 #[test]
 fn a_flush_is_repeated_by_the_next_table_before_later_requests() {
     let mut bench = Bench::with_members(2, 1);
-    bench.allow(Duration::from_secs(20));
     bench.fakes[1].flushes_from.store(bench.epoch() as usize + 1, SeqCst);
     let mut client = bench.client();
     // KEYS uses the same links.
@@ -409,7 +405,6 @@ fn blocking_commands_do_not_take_a_moving_key_for_empty() {
         let mut bench = Bench::with_members(1, 1);
         bench.give("a", None);
         bench.settle();
-        bench.allow(Duration::from_secs(20));
         let mut client = bench.client();
         client.send(&[line]);
         assert_eq!(client.reply_within(PATIENCE), None, "{line}");
@@ -421,7 +416,6 @@ fn blocking_commands_do_not_take_a_moving_key_for_empty() {
 #[test]
 fn a_read_that_has_waited_for_its_slot_is_invalidated() {
     let mut bench = Bench::with_members(1, 1);
-    bench.allow(Duration::from_secs(20));
     bench.give("a", None);
     bench.settle();
     let mut client = bench.client();

@@ -56,7 +56,6 @@ fn nodes_get_libraries_before_a_transaction_that_calls_a_function() {
 #[test]
 fn the_next_owner_of_a_slot_gets_scripts_and_libraries() {
     let mut bench = Bench::with_members(2, 1);
-    bench.allow(Duration::from_secs(20));
     let mut client = bench.client();
     let digest = load(&mut client);
     bench.give("k", None);

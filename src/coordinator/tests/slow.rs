@@ -13,6 +13,7 @@ const SOON: Duration = Duration::from_millis(30);
 #[test]
 fn a_slow_command_keeps_nobody_else_waiting() {
     let bench = Bench::with_members(2, 1);
+    bench.allow(PATIENCE);
     let fake = bench.fakes[0].clone();
     fake.holds_keys.store(true, SeqCst);
     let (mut slow, mut other) = (bench.client(), bench.client());
@@ -87,7 +88,6 @@ fn transactions_and_blocking_reads_with_large_replies_keep_nobody_else_waiting()
 fn the_last_request_is_executed_after_the_end_of_the_input() {
     const READS: usize = 40;
     let bench = Bench::with_members(1, 1);
-    bench.allow(Duration::from_secs(20));
     let fake = bench.fakes[0].clone();
     let mut client = bench.client();
     let value = "v".repeat(LARGE_BYTES_MIN);
@@ -134,6 +134,7 @@ fn slow_links_are_opened_when_they_are_needed() {
 #[test]
 fn a_node_that_is_silent_fails_all_links() {
     let bench = Bench::with_members(1, 1);
+    bench.allow(PATIENCE);
     let fake = bench.fakes[0].clone();
     let (mut slow, mut other) = (bench.client(), bench.client());
     assert_eq!(slow.ask("KEYS *"), "*0");
@@ -157,7 +158,6 @@ fn a_node_that_is_silent_fails_all_links() {
 #[test]
 fn requests_on_a_connection_that_broke_fail_when_the_next_one_is_open() {
     let bench = Bench::with_members(1, 1);
-    bench.allow(Duration::from_secs(60));
     let fake = bench.fakes[0].clone();
     let mut client = bench.client();
     assert_eq!(client.ask("KEYS *"), "*0");
@@ -166,11 +166,7 @@ fn requests_on_a_connection_that_broke_fail_when_the_next_one_is_open() {
     sleep(Duration::from_millis(150));
     fake.holds_keys.store(true, SeqCst);
     client.send(&["KEYS *"]);
-    let began = Instant::now();
-    while broken.log().iter().filter(|line| *line == "KEYS *").count() < 2 {
-        assert!(began.elapsed() < Duration::from_secs(10));
-        sleep(Duration::from_millis(1));
-    }
+    wait_for("the request", || broken.log().iter().filter(|line| *line == "KEYS *").count() >= 2);
     fake.holds_openings.store(true, SeqCst);
     broken.cut();
     assert_eq!(client.reply_within(SOON * 3), None);

@@ -1,6 +1,7 @@
 //! Publishing and subscribing at the nodes of a cluster, without a coordinator.
 
 use super::{ALL, BETWEEN_FOO, DOWN, Peer, table};
+use crate::EVENTUALLY;
 use std::time::{Duration, Instant};
 
 #[test]
@@ -93,7 +94,7 @@ fn clients_subscribe_in_transactions() {
     let mut publish_until = |count: &str| {
         let begin = Instant::now();
         while publisher.cmd("PUBLISH foo news") != count {
-            assert!(begin.elapsed() < Duration::from_secs(10), "not {count} subscribers");
+            assert!(begin.elapsed() < EVENTUALLY, "not {count} subscribers");
         }
     };
     conn.expect(&[("MULTI", "+OK"), ("SUBSCRIBE foo", "+QUEUED"), ("EXEC", "*1")]);
