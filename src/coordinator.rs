@@ -40,6 +40,7 @@ pub(crate) use router::placement::Place;
 use crate::cluster::{ClusterHandle, SlotTable};
 use crate::server::Server;
 use crate::state::colocation;
+use crate::task::spawn_local;
 use router::Router;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -81,13 +82,13 @@ impl Coordinator {
             let control = move |id, addr: &str| controls.of(Some(id), addr, &settings, &server);
             let following =
                 backend::joining::follow(cluster.ports.subscribe(), cluster.clone(), control);
-            tokio::task::spawn_local(following);
+            spawn_local(following);
         }
         let router = Router::new(settings, controls.clone(), server.clone(), worker);
         let mut tables = cluster.routes.subscribe();
         router.adopt(tables.borrow_and_update().clone());
-        tokio::task::spawn_local(router.clone().follow(tables));
-        tokio::task::spawn_local(router.clone().follow_rules(colocation::notices()));
+        spawn_local(router.clone().follow(tables));
+        spawn_local(router.clone().follow_rules(colocation::notices()));
         Self::begin(router, server, worker)
     }
 
@@ -99,11 +100,8 @@ impl Coordinator {
     fn begin(router: Rc<Router>, server: &Arc<Server>, worker: usize) -> Self {
         // One worker subscribes for all.
         if worker == 0 {
-            tokio::task::spawn_local(router::subscriptions::follow(router.clone(), server.clone()));
-            tokio::task::spawn_local(router::publishing::report_losses(
-                router.clone(),
-                server.clone(),
-            ));
+            spawn_local(router::subscriptions::follow(router.clone(), server.clone()));
+            spawn_local(router::publishing::report_losses(router.clone(), server.clone()));
         }
         Coordinator { router }
     }

@@ -141,6 +141,7 @@
 //! - `net`: the byte streams below all connections.
 //! - `filesystem`: changes of files and directories that survive a power cut.
 //! - `feature`: the feature level from which a cluster has each feature.
+//! - `task`: starts tasks of tokio.
 //! - [`slot`]: the hash slots of keys.
 //! - `glob`: the patterns of keys and channels.
 //! - `short`: compares and copies short byte strings.
@@ -207,6 +208,7 @@ pub mod spec;
 pub mod state;
 pub mod stats;
 pub mod store;
+mod task;
 mod tools;
 
 #[cfg(fuzzing)]

@@ -28,6 +28,7 @@ use crate::server::{
     LoopbackConnector, Pending, PendingLimits, Registration, Role, Running, Server, bind_tcp,
     log_failed_handshake,
 };
+use crate::task::spawn_blocking;
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
 use families::{Figures, Format, Scrape};
@@ -52,7 +53,6 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 /// Maximum number of connections without a complete request, per address and in total. Newer ones evict the oldest.
@@ -166,7 +166,7 @@ async fn accept(listener: TcpListener, source: Arc<Source>) -> Result<Infallible
         match listener.accept().await {
             Ok((stream, peer)) => {
                 if let Some(registration) = pending.admit(peer.ip(), Purpose::Operator) {
-                    tokio::spawn(welcome(stream, peer, source.clone(), registration));
+                    crate::task::spawn(welcome(stream, peer, source.clone(), registration));
                 }
                 // Lets an evicted connection close before the next one takes a descriptor.
                 tokio::task::yield_now().await;

@@ -40,6 +40,7 @@ use crate::server::descriptors::Purpose;
 use crate::server::failure::Failure;
 use crate::server::sleep;
 use crate::stats::{Timestamp, WorkerStats};
+use crate::task::spawn_local;
 use anyhow::{anyhow, ensure};
 use carrier::{Ended, Wire, serve};
 use class::Class;
@@ -245,7 +246,7 @@ impl Link {
         if self.state.get() == State::Idle {
             self.enter(State::Connecting);
             self.wire.queue.borrow_mut().begin(self.epoch.get());
-            tokio::task::spawn_local(run(self.clone()));
+            spawn_local(run(self.clone()));
         }
     }
 
@@ -450,7 +451,7 @@ impl Link {
                     }
                     (complained, pause) = (false, RETRY_MIN);
                     self.wire.given_up.take();
-                    let watch = tokio::task::spawn_local(self.clone().watch(backend.term));
+                    let watch = spawn_local(self.clone().watch(backend.term));
                     let tracking = backend.generation.filter(|_| self.wire.tracker.is_some());
                     self.come_up(backend);
                     let began = Timestamp::now();
@@ -533,7 +534,7 @@ impl Link {
         // With BCAST, the client needs the connection even without a request.
         if self.wire.tracker.as_ref().is_some_and(|tracker| tracker.broadcasts) {
             let attempts = self.attempts.get();
-            tokio::task::spawn_local(async move {
+            spawn_local(async move {
                 sleep(RETRY_MAX).await;
                 if self.attempts.get() == attempts {
                     self.ensure_started();

@@ -33,6 +33,7 @@ use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error, Proto};
 use crate::server::{Client, Queue, Server, sleep};
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 use bytes::Bytes;
 use returned::Returned;
 use routes::Routes;
@@ -376,7 +377,7 @@ impl Router {
         let gather = Gather::new(sink, vec![Vec::new(); parts.len()], usize::MAX);
         for (index, mut part) in parts.into_iter().enumerate() {
             let (gather, control) = (gather.clone(), self.routes().control(part.node));
-            tokio::task::spawn_local(async move {
+            spawn_local(async move {
                 let reply = control.ask(choice.proto, part.request.as_bytes()).await;
                 gather.borrow_mut().fill(index, reply, Timestamp::now());
             });

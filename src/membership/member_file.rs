@@ -9,12 +9,13 @@ use crate::journal::{Damaged, frame};
 use crate::persistence::{self, Found};
 use crate::server::Server;
 use crate::state::durability::replication::Kind;
+use crate::task::spawn_blocking;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
 /// A piece of work on the file.
 #[derive(Clone, Copy, PartialEq)]

@@ -38,6 +38,7 @@ use crate::node::inheritance;
 use crate::server::Server;
 use crate::slot::slot_of;
 use crate::store::Store;
+use crate::task::spawn_blocking;
 use colocation::Colocation;
 use disk_health::DiskHealth;
 use pairing::Pairing;
@@ -47,7 +48,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 /// Maximum time for which a node still serves slots that it must give up, while links of coordinators use an older

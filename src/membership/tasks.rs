@@ -6,10 +6,10 @@ pub(super) use super::simulation::tasks::{
     timeout,
 };
 #[cfg(not(test))]
-pub(super) use tokio::{
-    spawn,
-    task::{JoinError, JoinHandle, spawn_blocking},
-    time::{Sleep, Timeout, error::Elapsed, sleep, timeout},
+pub(super) use {
+    crate::task::{spawn, spawn_blocking},
+    tokio::task::{JoinError, JoinHandle},
+    tokio::time::{Sleep, Timeout, error::Elapsed, sleep, timeout},
 };
 
 /// openraft's random numbers.

@@ -22,6 +22,7 @@ use crate::state::transactions::ledger::SlotAccess;
 use crate::state::{Awaited, BlockingRequest, Ended, Need, Position, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};
+use crate::task::spawn_local;
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
 use std::collections::VecDeque;
@@ -278,7 +279,7 @@ impl Node {
             first_ns: Timestamp::now().ns_since(call.started),
         };
         // A method that takes `self` by value would keep two copies of it.
-        tokio::task::spawn_local(async move { waiting.finish().await });
+        spawn_local(async move { waiting.finish().await });
         Outcome::UnderWay
     }
 }

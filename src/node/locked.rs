@@ -5,6 +5,7 @@ use crate::command::{Found, flag};
 use crate::resp::{Args, Error};
 use crate::server::{Call, Outcome, Server};
 use crate::state::transactions::ledger::{SlotAccess, Slots};
+use crate::task::spawn_local;
 use std::sync::Arc;
 
 /// Returns the slots that a request must find unlocked. One that lists or counts keys sees what is committed.
@@ -31,7 +32,7 @@ pub(super) fn must_wait(
     if passage == SlotAccess::Turn {
         // The task runs after the connection's other requests, so they need not wait for one transaction each.
         let (server, client) = (server.clone(), client.id);
-        tokio::task::spawn_local(async move { server.ledger.end_turn(client) });
+        spawn_local(async move { server.ledger.end_turn(client) });
     }
     Ok(passage == SlotAccess::Locked)
 }

@@ -22,6 +22,7 @@ use crate::state::colocation;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb, number};
 use crate::state::transactions::ledger::{ABORTED, Claim, Slots, Step};
 use crate::store::{Policy, Store};
+use crate::task::spawn_local;
 use draft::Drafter;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,7 @@ const REVIEW: Duration = Duration::from_millis(10);
 impl Node {
     /// Makes this worker end the branches that their coordinators leave behind.
     pub(super) fn begin_reviews(&self) {
-        tokio::task::spawn_local(review(self.server.clone(), self.store.clone()));
+        spawn_local(review(self.server.clone(), self.store.clone()));
     }
 
     /// Executes LARDER TXN. No shard may be locked.

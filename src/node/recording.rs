@@ -6,6 +6,7 @@ use crate::command::NO_PARTS;
 use crate::resp::{Error, Reply};
 use crate::server::{Call, Server};
 use crate::state::{AWAITS_LEASE, Trial};
+use crate::task::spawn_local;
 
 /// The coordinator asks again, here or at the standby.
 const NOT_SERVING: Error = Error::new("TRYAGAIN this node serves no slots just now");
@@ -41,7 +42,7 @@ pub(super) fn register(call: &mut Call<'_>, id: u64) -> Result<(), Error> {
     let session = &mut *call.session;
     call.server.completions.register(id, &session.client, session.gate().ok_or(NO_PARTS)?)?;
     // This asks for a round, so that the standby knows the link even if nothing is written.
-    tokio::task::spawn_local(call.server.replication.flush());
+    spawn_local(call.server.replication.flush());
     // A script that is sent again may follow one that the previous connection has returned.
     session.trial = Trial::Returned;
     Ok(())

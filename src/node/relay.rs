@@ -10,6 +10,7 @@ use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{Args, Error};
 use crate::server::{Call, Outcome, Server};
 use crate::state::Topic;
+use crate::task::spawn_local;
 use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ impl Relay {
         });
         // The first worker subscribes at the other nodes for all, and sends them the messages of scripts.
         if worker == 0 {
-            tokio::task::spawn_local(relay.clone().begin());
+            spawn_local(relay.clone().begin());
         }
         relay
     }

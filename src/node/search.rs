@@ -8,6 +8,7 @@ use crate::resp::{Args, Error, Output, Reply};
 use crate::search::{self, Allowance, Question, Scope};
 use crate::server::{Call, Outcome, Server};
 use crate::slot::Rules;
+use crate::task::{spawn_blocking, spawn_local};
 use bytes::Bytes;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -29,14 +30,13 @@ impl Node {
         let (replies, args, arrived) =
             (Rc::downgrade(call.replies), args.to_owned(), Instant::now());
         client.connection_state.note_work(true);
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let _turn = server.search.scans.acquire().await;
             if replies.strong_count() == 0 {
                 return;
             }
             let (node, began) = (server.clone(), Instant::now());
-            let scan =
-                tokio::task::spawn_blocking(move || (answer(&node, args.args(), arrived), args));
+            let scan = spawn_blocking(move || (answer(&node, args.args(), arrived), args));
             let Ok((result, args)) = scan.await else { return client.kill() };
             let (ns, request) = (began.elapsed().as_nanos() as u64, args.args().inner(REQUEST));
             let command = command::lookup(request).unwrap_or(found).id;

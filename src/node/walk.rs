@@ -7,6 +7,7 @@ use crate::resp::{Args, ArgsBuf, Output, Proto, Reply};
 use crate::server::{Call, Client, LeaseGate, Outcome, Replies, Server};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::{Keyspace, Store};
+use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -86,7 +87,7 @@ impl Node {
             ns: Timestamp::now().ns_since(begin),
         };
         call.session.client.connection_state.note_work(true);
-        tokio::task::spawn_local(under_way.finish(self.walks.clone()));
+        spawn_local(under_way.finish(self.walks.clone()));
         Outcome::UnderWay
     }
 }

@@ -13,11 +13,11 @@ use crate::persistence;
 use crate::resp::ErrorCode;
 use crate::server::{Running, Server};
 use crate::state::Phase;
+use crate::task::spawn_blocking;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -43,7 +43,7 @@ pub(super) async fn announce(plan: &Plan, running: &Running) {
             Preset::Up => formed(running, cluster).await,
             Preset::Node | Preset::Coordinator => {}
         }
-        let flags = tokio::spawn(uniform::submit(main.clone()));
+        let flags = crate::task::spawn(uniform::submit(main.clone()));
         let is_whole_cluster =
             plan.preset == Preset::Up || plan.preset == Preset::Server && plan.join.is_empty();
         if is_whole_cluster && main.metadata.supports(Feature::Metadata) {
@@ -51,7 +51,7 @@ pub(super) async fn announce(plan: &Plan, running: &Running) {
         }
     }
     main.process.end_loading();
-    tokio::spawn(async {
+    crate::task::spawn(async {
         while deferred::is_active() {
             sleep(DISK_RETRY).await;
             drop(spawn_blocking(deferred::catch_up).await);
@@ -89,7 +89,7 @@ fn hold_rolling_update(server: &Server, cluster: &Arc<ClusterHandle>) {
         why.is_some()
     };
     if is_held() {
-        tokio::spawn(async move {
+        crate::task::spawn(async move {
             while is_held() {
                 sleep(PROTECTION_INTERVAL).await;
             }

@@ -11,11 +11,11 @@ use crate::filesystem::deferred;
 use crate::resp::{Args, Error, Output, Reply};
 use crate::state::{IN_DOUBT, LOADING, Phase, Role, Server, Session};
 use crate::stats::WorkerStats;
+use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::spawn_local;
 
 /// For how long after its start a coordinator expects its first grant. A node may have to wait twice as long.
 const FIRST_GRANT: Duration = Duration::from_millis(LEASE_MS + MARGIN_MS);

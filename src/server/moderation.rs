@@ -16,6 +16,7 @@
 //! A saturated worker never sleeps, since its requests take longer than the interval.
 
 use crate::stats::{Timestamp, WorkerStats, add};
+use crate::task::spawn_local;
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::Cell;
 use std::sync::Arc;
@@ -89,7 +90,7 @@ pub(super) fn before_yield(stats: &Arc<WorkerStats>) {
     };
     if MODERATOR.with(is_first) {
         let stats = stats.clone();
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             MODERATOR.with(|moderator| moderator.will_sleep.set(false));
             before_poll(&stats);
         });

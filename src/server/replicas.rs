@@ -7,6 +7,7 @@ use crate::command::{Copies, Found, NO_LOG, ReplicaWait, has_standby_log, is_log
 use crate::resp::{Args, Error, Output, Reply};
 use crate::state::{Client, Ended, Log, Server, Ticket};
 use crate::stats::{WorkerStats, now_us};
+use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ pub(super) fn wait<F: Future<Output = Option<Copies>> + 'static>(
     server.block(client, &ticket);
     let place = replies.borrow_mut().reserve(args.payload_len(), true);
     let (client, replies, stats) = (client.clone(), Rc::downgrade(replies), stats.clone());
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let mut copies = Copies::default();
         let counting = async {
             loop {

@@ -5,6 +5,7 @@ use crate::command::Found;
 use crate::resp::{Error, Output, Reply};
 use crate::state::{Client, Server};
 use crate::stats::WorkerStats;
+use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ pub(super) fn wait(
     client.connection_state.note_work(true);
     let place = replies.borrow_mut().reserve(0, true);
     let (client, replies, stats) = (client.clone(), Rc::downgrade(replies), stats.clone());
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let Ok(result) = receiver.await else { return client.kill() };
         client.connection_state.note_work(false);
         stats.executed(found.id, 1, 0, result.is_err().into());

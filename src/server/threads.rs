@@ -12,6 +12,7 @@ use super::timers::{sleep, timeout};
 use super::upkeep::{maintain_store, upkeep};
 use super::workers::Workers;
 use super::{Listeners, Server, Service, heartbeats};
+use crate::task::spawn_local;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::task::{JoinSet, spawn_local};
+use tokio::task::JoinSet;
 
 /// How long sending pending replies may take when the server stops.
 const DRAIN: Duration = Duration::from_secs(5);

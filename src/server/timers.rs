@@ -5,6 +5,7 @@
 //! for almost every request, and costs 460 of 4,370 instructions. Workers need few timers, and none on the request
 //! path.
 
+use crate::task::spawn_local;
 use std::future::{Future, pending};
 use std::io;
 use std::sync::LazyLock;
@@ -43,7 +44,7 @@ pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 pub(crate) fn spawn_punctual(task: impl Future<Output = ()> + Send + 'static) {
     let mut owner = JoinSet::new();
     make(|| owner.spawn(task));
-    tokio::task::spawn_local(owner.join_all());
+    spawn_local(owner.join_all());
 }
 
 /// Does the same as the function of tokio with this name.

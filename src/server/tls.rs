@@ -11,6 +11,7 @@ use super::handle::WorkerHandle;
 use super::pending::{Pending, PendingLimits, Registration};
 use crate::net::StdStream;
 use crate::net::tls::TlsStream;
+use crate::task::spawn_blocking;
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -62,7 +63,13 @@ async fn accept(
         match accept_tcp(&mut listeners).await {
             Ok((socket, peer)) => {
                 if let Some(place) = pending.admit(peer.ip(), Purpose::Member) {
-                    tokio::spawn(welcome(server.clone(), handles.clone(), socket, peer, place));
+                    crate::task::spawn(welcome(
+                        server.clone(),
+                        handles.clone(),
+                        socket,
+                        peer,
+                        place,
+                    ));
                 }
                 // Handshakes under way go first.
                 tokio::task::yield_now().await;
@@ -132,7 +139,7 @@ async fn watch(server: Arc<Server>) {
     loop {
         sleep(PAUSE).await;
         let server = server.clone();
-        let found = tokio::task::spawn_blocking(move || refresh(&server)).await.unwrap_or_default();
+        let found = spawn_blocking(move || refresh(&server)).await.unwrap_or_default();
         seen.retain(|problem: &String| found.contains(problem));
         for problem in seen.iter().filter(|problem| !told.contains(*problem)) {
             tracing::warn!("{problem}");

@@ -90,7 +90,7 @@ pub(crate) fn tell(notice: &Notice) {
 /// Makes the calling worker answer marks.
 pub(crate) fn enrol() {
     let mut notices = notices();
-    tokio::spawn(async move { while notices.recv().await.is_some() {} });
+    crate::task::spawn(async move { while notices.recv().await.is_some() {} });
 }
 
 /// The time in which a server counts as used by clients that compute slots by themselves.

@@ -41,6 +41,7 @@ const ROOMS: &[&str] = &[
     "net",
     "filesystem",
     "feature",
+    "task",
     "slot",
     "glob",
     "short",

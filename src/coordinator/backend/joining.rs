@@ -3,13 +3,14 @@
 
 use super::control::Control;
 use crate::cluster::{ClusterHandle, NodeId, Port, Ports};
+use crate::task::spawn_local;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_local};
+use tokio::task::JoinHandle;
 
 /// How long a node may be unreachable before this is logged.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -10,6 +10,7 @@ use crate::coordinator::router::scope::Scope;
 use crate::coordinator::transaction::run_transaction;
 use crate::resp::Args;
 use crate::server::{Call, Outcome};
+use crate::task::spawn_local;
 
 impl Coordinator {
     /// Executes a request with several keys or none, if it needs a transaction across nodes or has to wait until that is
@@ -50,7 +51,7 @@ impl Coordinator {
         let (request, client) = (args.to_owned(), call.session.client.clone());
         let caller = Caller::reserve(call, found.id, request.memory(), false);
         let request = (found, request, call.session.db());
-        tokio::task::spawn_local(run_transaction(self.router.clone(), client, caller, request));
+        spawn_local(run_transaction(self.router.clone(), client, caller, request));
         Outcome::UnderWay
     }
 }

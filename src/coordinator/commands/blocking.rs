@@ -35,6 +35,7 @@ use crate::server::{Call, Client, Outcome, sleep, timeout};
 use crate::state::BlockingRequest;
 use crate::state::{Awaited, Ended, colocation};
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 use bytes::{Buf, Bytes, BytesMut};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -86,7 +87,7 @@ impl Coordinator {
             tried: Timestamp::now(),
         };
         waiting.block();
-        tokio::task::spawn_local(async move { waiting.finish(watched).await });
+        spawn_local(async move { waiting.finish(watched).await });
     }
 
     /// Executes a command that may block. Returns `None` if it has to be executed like any other request, because it
@@ -147,7 +148,7 @@ impl Coordinator {
         let mut task = Box::pin(async move { waiting.finish(Vec::new()).await });
         // This sends the first request to a node. If that waited for the task's turn, later requests would overtake it.
         if task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            tokio::task::spawn_local(task);
+            spawn_local(task);
         }
         Some(Outcome::UnderWay)
     }

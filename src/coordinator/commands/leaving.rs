@@ -14,11 +14,11 @@ use crate::report::Statistics;
 use crate::resp::raw::text;
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::{Call, Outcome};
+use crate::task::spawn_local;
 use anyhow::{Context, Result, bail};
 use bytes::BytesMut;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::spawn_local;
 
 const NOBODY: Error = Error::new(
     "TRYAGAIN no coordinator decides on the slot table just now, or another one has just begun to: nothing was changed",

@@ -23,11 +23,12 @@ use crate::resp::{ArgsBuf, Proto};
 use crate::script::{Digest, parse_digest};
 use crate::server::{Call, timeout};
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 use std::rc::Rc;
 use std::slice;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::task::{JoinSet, spawn_local};
+use tokio::task::JoinSet;
 
 /// Maximum number of scripts that a worker looks up at a time. Requests for others are executed at once.
 const LOOKUPS_MAX: usize = 1_000;

@@ -17,13 +17,14 @@ use crate::resp::raw::{int, text};
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::descriptors::Purpose;
 use crate::server::{Call, Client, Outcome, sleep};
+use crate::task::spawn_local;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::BytesMut;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
-use tokio::task::{AbortHandle, spawn_local};
+use tokio::task::AbortHandle;
 
 /// How long a monitor may miss the commands of a coordinator that cannot be reached but is considered up. A coordinator
 /// that is down is recognised earlier.

@@ -9,6 +9,7 @@ use crate::resp::Args;
 use crate::server::{Call, Outcome};
 use crate::state::colocation;
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 
 impl Coordinator {
     /// Sends a call of SCAN to its first node, and then to as many as its COUNT needs.
@@ -23,7 +24,7 @@ impl Coordinator {
         let (db, class) = (call.session.db(), call.session.link_class);
         let caller = Caller::reserve(call, found.id, args.payload_len(), false);
         let mut asked = router.ask(&caller, class, parts, join);
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             loop {
                 let reply = asked.await;
                 if !scan.add(reply, router.routes().table()) || colocation::hold().is_some() {

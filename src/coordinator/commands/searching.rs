@@ -22,6 +22,7 @@ use crate::server::failure::NodeReply;
 use crate::server::{Call, Client, Outcome, Server, sleep};
 use crate::state::User;
 use crate::stats::Timestamp;
+use crate::task::{spawn_blocking, spawn_local};
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use std::rc::Rc;
@@ -61,7 +62,7 @@ impl Coordinator {
             client: call.session.client.clone(),
             found,
         };
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let reply = task
                 .run(command, request.args())
                 .await
@@ -96,7 +97,7 @@ async fn compute<T: Send + 'static>(
     if bytes <= INLINE_BYTES_MAX {
         return work();
     }
-    tokio::task::spawn_blocking(work).await.unwrap_or(Err(Error::CLUSTER_DOWN))
+    spawn_blocking(work).await.unwrap_or(Err(Error::CLUSTER_DOWN))
 }
 
 /// Turns an error reply into an error. A request that has lost its connection counts as one to repeat.

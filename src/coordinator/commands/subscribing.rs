@@ -11,6 +11,7 @@ use crate::resp::{Args, Error, Output};
 use crate::server::{Call, Outcome, Session};
 use crate::state::{INVALIDATIONS, Subscription, Topic, is_of_events};
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 use bytes::Bytes;
 
 impl Coordinator {
@@ -68,7 +69,7 @@ impl Coordinator {
     ) -> Outcome {
         let (server, client) = (self.router.server().clone(), call.session.client.clone());
         let confirmed = server.relayed.outbox.confirmed(subscriptions.clone());
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let is_confirmed = confirmed.await.is_ok();
             server.relayed.dismiss(&subscriptions, client.id);
             if client.is_killed() {

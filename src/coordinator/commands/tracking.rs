@@ -27,6 +27,7 @@ use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Outcome, Queue, sleep};
 use crate::state::Caching;
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -60,7 +61,7 @@ impl Coordinator {
         let asked = self.ask_nodes(&own, LinkChoice::of(&caller, Class::Fast), &request, |node| {
             own.routes().local(node).is_none()
         });
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             for answer in asked {
                 // If a node is down, the client is notified when it is back. But the keys of a full one still change.
                 if let Ok(Err(Failure::NotRun(error))) = answer.await
@@ -102,7 +103,7 @@ impl Coordinator {
         let choice = LinkChoice::internal(call.session.proto(), call.started);
         let asked =
             self.ask_nodes(&own, choice, &request, |node| own.routes().local(node).is_none());
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             for answer in asked {
                 drop(answer.await);
             }
@@ -132,7 +133,7 @@ impl Coordinator {
         }
         let (pinged, client) = (Rc::new(Cell::new(false)), call.session.client.clone());
         Retry::Invalidations(pinged.clone()).keep(call);
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             for reply in asked {
                 // A link that breaks invalidates all keys.
                 drop(reply.await);
@@ -190,7 +191,7 @@ impl Coordinator {
         let (guard, over) = oneshot::channel::<()>();
         caching.links = Some(Box::new(guard));
         let (router, links) = (self.router.clone(), own.clone());
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let done = async {
                 drop(over.await);
                 // As on the shared links, requests are executed even if their client has gone. Their waiting has timeouts.

@@ -13,6 +13,7 @@ use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Outcome, Queue, Session};
 use crate::state::Watching;
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::oneshot;
 
@@ -108,7 +109,7 @@ impl Coordinator {
         let (watch, replies, unsent) =
             (watch.clone(), call.replies.clone(), self.router.unsent.guard());
         let place = replies.borrow_mut().reserve(0, true);
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             for receiver in asked {
                 if !answer(receiver).await.is_ok_and(|reply| reply.starts_with(b"+")) {
                     watch.touch();
@@ -174,7 +175,7 @@ impl Coordinator {
         drop(routes);
         let caller = Caller::reserve(call, found.id, args.payload_len(), true);
         let unsent = self.router.unsent.guard();
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let mut reply = Bytes::from_static(b"+OK\r\n");
             for (receiver, is_protected) in asked {
                 match answer(receiver).await {

@@ -10,6 +10,7 @@ use crate::resp::{Proto, Socket};
 use crate::server::descriptors::Purpose;
 use crate::server::sleep;
 use crate::state::transactions::ledger::verb::Verb;
+use crate::task::spawn_local;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use std::cell::Cell;
@@ -60,7 +61,7 @@ impl BlockedLink {
     /// Connects for a client, unless there is a connection.
     pub(super) fn start(self: &Rc<Self>) {
         if !self.is_running.replace(true) {
-            tokio::task::spawn_local(self.clone().run());
+            spawn_local(self.clone().run());
         }
     }
 

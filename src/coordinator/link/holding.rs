@@ -5,6 +5,7 @@ use super::queue::Expected;
 use super::{Link, State};
 use crate::cluster::TAKEOVER_MAX_MS;
 use crate::server::sleep;
+use crate::task::spawn_local;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -83,7 +84,7 @@ impl Link {
     fn hold_until(self: &Rc<Self>, until: Instant) {
         self.holding.until.set(Some(until));
         let link = Rc::downgrade(self);
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let is_current = |link: &Rc<Link>| link.holding.until.get() == Some(until);
             while let Some(link) = link.upgrade().filter(is_current) {
                 let is_over = Instant::now() >= until;

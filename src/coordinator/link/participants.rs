@@ -15,6 +15,7 @@ use crate::resp::{Error, Proto, parse_int};
 use crate::server::descriptors::Purpose;
 use crate::state::transactions::ledger::ABORTED;
 use crate::state::transactions::ledger::verb::Verb;
+use crate::task::spawn_local;
 use anyhow::{Result, bail};
 use bytes::{Bytes, BytesMut};
 use std::cell::{Cell, RefCell};
@@ -216,7 +217,7 @@ impl ParticipantLink {
         let party = party.ok_or_else(|| refusal(&reply).unwrap_or(Error::CLUSTER_DOWN))?;
         let (side, (waiting, is_closed)) = (Side::new(control.clone()), Default::default());
         let line = Rc::new(Line { party, side, waiting, is_closed });
-        tokio::task::spawn_local(line.clone().serve(socket, term));
+        spawn_local(line.clone().serve(socket, term));
         Ok(line)
     }
 }

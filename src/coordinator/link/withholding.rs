@@ -12,6 +12,7 @@ use crate::server::{Server, timeout};
 use crate::slot::slot_of;
 use crate::state::Publications;
 use crate::stats::{Timestamp, WorkerStats};
+use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -76,7 +77,7 @@ fn withhold(target: &mut Target, server: Arc<Server>, stats: Arc<WorkerStats>) -
     let withheld = Withheld { gather: Rc::downgrade(&gather), publications: Rc::default() };
     let publications = withheld.publications.clone();
     let target = std::mem::replace(target, Target::Part { gather, index: 0 });
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let Ok(reply) = arrived.await else { return };
         await_published(&server, publications.take()).await;
         finish(target, reply, Timestamp::now(), &stats);

@@ -9,12 +9,12 @@ use crate::server::failure::{NodeReply, is_refused};
 use crate::server::{Call, Client, Replies};
 use crate::state::Receipt;
 use crate::stats::{Timestamp, WorkerStats};
+use crate::task::{spawn_blocking, spawn_local};
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use tokio::sync::oneshot;
-use tokio::task::{spawn_blocking, spawn_local};
 
 /// Larger sets of values, in bytes, are combined by a separate thread, so as not to block the worker.
 pub(crate) const MERGED_HERE_MAX: usize = 256 * 1024;

@@ -29,6 +29,7 @@ use crate::state::reports::put_client_tag;
 use crate::state::transactions::ledger::verb::Verb;
 use crate::state::{HANDED_BACK, LANE, Publications};
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 use anyhow::{Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
 use std::cell::Cell;
@@ -80,7 +81,7 @@ impl Lane {
                 proto,
                 requests,
             };
-            tokio::task::spawn_local(line.run());
+            spawn_local(line.run());
             asked
         });
         let is_own = routes.link(node, proto, Class::Fast).is_own;
@@ -136,7 +137,7 @@ pub(crate) fn gather(sink: Sink, asked: Vec<oneshot::Receiver<NodeReply>>) {
     let gather = Gather::new(sink, vec![Vec::new(); asked.len()], usize::MAX);
     for (index, asked) in asked.into_iter().enumerate() {
         let gather = gather.clone();
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let reply = answer(asked).await;
             gather.borrow_mut().fill(index, reply, Timestamp::now());
         });

@@ -1,5 +1,6 @@
 //! The scripts that nodes have returned because they need other nodes.
 
+use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::pin::Pin;
@@ -71,7 +72,7 @@ impl Returned {
         }
         let queues = self.queues.clone();
         queues.borrow_mut().insert(client, VecDeque::from([run]));
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let next = || queues.borrow_mut().get_mut(&client)?.pop_front();
             while let Some(run) = next() {
                 run.await;

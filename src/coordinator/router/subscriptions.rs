@@ -35,6 +35,7 @@ use crate::state::{
     INVALIDATIONS, Subscription, Topic, Unconfirmed, colocation, is_like_events, is_of_each_node,
     is_of_events,
 };
+use crate::task::spawn_local;
 use anyhow::{Result, bail};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -181,7 +182,7 @@ fn follow_one(
             Some(line) => line.clone(),
             None => {
                 let line = Line::new(control, server.clone());
-                tokio::task::spawn_local(line.clone().run());
+                spawn_local(line.clone().run());
                 lines.push(line.clone());
                 line
             }
@@ -485,7 +486,7 @@ mod tests {
             let settings = Settings::List { password: None, table, name: "".into() };
             // Nobody listens there.
             let control = Controls::default().of(None, "127.0.0.1:1", &settings.into(), &server);
-            tokio::task::spawn_local(async move {
+            crate::task::spawn_local(async move {
                 loop {
                     count.set(count.get() + 1);
                     tokio::task::yield_now().await;

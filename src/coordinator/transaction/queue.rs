@@ -14,6 +14,7 @@ use crate::resp::{EXEC, Error, ErrorCode, MULTI};
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Call, Client, Queue};
 use crate::state::transactions::ledger::Slots;
+use crate::task::spawn_local;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ pub(crate) fn begin(router: &Rc<Router>, call: &mut Call<'_>, queue: &Queue) -> 
     let room = if needs_room { Room::Needed } else { Room::Unneeded };
     let (txn, awaited) = (Txn::new(router, call.session.is_quiet, room), Awaited::default());
     let result = awaited.clone();
-    tokio::task::spawn_local(async move {
+    spawn_local(async move {
         let executed = txn.complete(async |attempt| exec.run(attempt).await).await;
         result.set(Some(executed.map_err(failure)));
         exec.client.wake();

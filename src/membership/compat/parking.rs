@@ -7,10 +7,11 @@ use crate::membership::member_file::{await_flushes, count_keys};
 use crate::migration::transfer::Taken;
 use crate::persistence;
 use crate::server::Server;
+use crate::task::spawn_blocking;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
 /// The state of the final snapshot.
 #[derive(Clone, Copy, PartialEq)]

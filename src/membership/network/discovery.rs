@@ -157,7 +157,7 @@ impl Discovery {
             return;
         }
         let (name, results) = (seed.name.clone(), self.results.0.clone());
-        tokio::spawn(async move {
+        crate::task::spawn(async move {
             let found = names::resolve(&name).await.map_err(|error| error.to_string());
             // The receiver may be gone.
             drop(results.send((index, found)).await);

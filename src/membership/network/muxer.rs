@@ -73,7 +73,7 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Coalescing<C> {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.delay.get_or_insert_with(|| {
-            tokio::spawn(async {
+            crate::task::spawn(async {
                 for _ in 0..ROUNDS {
                     yield_now().await;
                 }

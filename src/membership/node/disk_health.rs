@@ -3,9 +3,10 @@
 use crate::cluster::failover::pairs::Disk;
 use crate::filesystem::deferred;
 use crate::server::Server;
+use crate::task::spawn_blocking;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
 const INTERVAL_MS: u64 = 2000;
 /// A disk is nearly full if it has less room than for a copy of the keys, which a rewrite or a snapshot needs, and this.

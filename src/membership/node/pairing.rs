@@ -116,7 +116,7 @@ impl Pairing {
         {
             // A node whose disk has failed must still be able to hand its slots over.
             let settled = server.settled();
-            self.replicating = Some(tokio::spawn(async { settled.await[0] }));
+            self.replicating = Some(crate::task::spawn(async { settled.await[0] }));
         }
         self.replicating.is_some()
     }
@@ -186,7 +186,7 @@ impl Driver {
                     self.pairing.reversal =
                         Some((from.id, Reversal::begin(self.store.clone(), of)));
                 }
-                self.pairing.closing = Some(tokio::spawn(self.server.replication.close()));
+                self.pairing.closing = Some(crate::task::spawn(self.server.replication.close()));
                 self.pairing.writer = Writer::Closing(of);
             }
             _ => {}
@@ -332,7 +332,7 @@ impl Driver {
             task.abort();
         }
         if let Writer::Stream(of) = pairing.writer {
-            pairing.closing = Some(tokio::spawn(self.server.replication.close()));
+            pairing.closing = Some(crate::task::spawn(self.server.replication.close()));
             pairing.writer = Writer::Closing(of);
         }
     }

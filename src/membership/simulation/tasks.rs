@@ -115,7 +115,7 @@ where
     if executor::is_running() {
         executor::spawn_in(executor::current(), work);
     } else {
-        drop(tokio::spawn(work));
+        drop(crate::task::spawn(work));
     }
     joined(wait)
 }
@@ -131,6 +131,6 @@ pub(in crate::membership) fn spawn_blocking<T: Send + 'static>(
         });
     }
     let (done, wait) = oneshot::channel();
-    drop(tokio::task::spawn_blocking(move || drop(done.send(work()))));
+    drop(crate::task::spawn_blocking(move || drop(done.send(work()))));
     joined(wait)
 }

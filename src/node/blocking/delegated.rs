@@ -13,6 +13,7 @@ use crate::server::Call;
 use crate::state::transactions::ledger::verb::ClientMode;
 use crate::state::{Request, Ticket};
 use crate::store::Busy;
+use crate::task::spawn_local;
 use bytes::Bytes;
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ impl Node {
             ends_at: None,
             first_ns: 0,
         };
-        tokio::task::spawn_local(async move { waiting.finish().await });
+        spawn_local(async move { waiting.finish().await });
         Ok(())
     }
 

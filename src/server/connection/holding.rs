@@ -11,6 +11,7 @@ use crate::server::dispatch::Service;
 use crate::server::local::LocalNode;
 use crate::state::Exposure;
 use crate::state::durability::replication::{Keeper, Outflow, Verdict};
+use crate::task::spawn_local;
 use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::io;
@@ -81,7 +82,7 @@ impl Waiting {
         let group = Rc::new(Group { outflow: outflow.clone(), round, wakers });
         groups.retain(|group| group.strong_count() > 0);
         groups.push(Rc::downgrade(&group));
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             group.outflow.wait(round).await;
             group.wakers.take().into_iter().for_each(Waker::wake);
         });

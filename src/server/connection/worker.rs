@@ -11,6 +11,7 @@ use crate::server::handle::{Arrival, Moving, WorkerHandle};
 use crate::server::local::LocalNodes;
 use crate::state::Server;
 use crate::stats::WorkerStats;
+use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl<S: Service> Worker<S> {
         match stream.register() {
             Ok(stream) => {
                 let connection = Connection::new(worker.clone(), stream, session, rest, recent);
-                tokio::task::spawn_local(Serving::new(connection, load));
+                spawn_local(Serving::new(connection, load));
             }
             Err(error) => {
                 tracing::warn!(client = session.client.addr, %error, "cannot serve a connection");

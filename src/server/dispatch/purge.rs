@@ -13,6 +13,7 @@ use crate::server::replies::Replies;
 use crate::state::{Client, Server};
 use crate::stats::Timestamp;
 use crate::store::{SHARDS, SlotCursor};
+use crate::task::spawn_local;
 use bytes::Bytes;
 use redis_protocol::resp2::decode::decode_bytes;
 use redis_protocol::resp2::types::BytesFrame;
@@ -183,7 +184,7 @@ impl Purge {
         self.is_sent = self.send(service, held, call, request.args())?;
         if self.is_sent && self.replies.borrow().waiting() == 0 {
             let client = call.session.client.clone();
-            tokio::task::spawn_local(async move {
+            spawn_local(async move {
                 // The runtime polls for the input of others first.
                 tokio::task::yield_now().await;
                 client.wake();

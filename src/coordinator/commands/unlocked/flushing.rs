@@ -11,6 +11,7 @@ use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::resp::{Args, ErrorCode};
 use crate::server::{Call, Outcome, sleep};
 use crate::stats::Timestamp;
+use crate::task::spawn_local;
 use std::time::Duration;
 
 /// Pause before the next attempt. The coordinator gets the new table at about the same time as the node.
@@ -29,7 +30,7 @@ impl Coordinator {
         let (db, class) = (call.session.db(), call.session.link_class);
         let caller = Caller::reserve(call, found.id, request.memory(), true);
         let first = router.ask(&caller, class, parts, join);
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             let mut reply = first.await;
             let since = Timestamp::now();
             while ErrorCode::of_reply(&reply) == Some(ErrorCode::TryAgain)

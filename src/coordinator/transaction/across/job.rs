@@ -9,6 +9,7 @@ use crate::coordinator::transaction::attempt::{Halt, When};
 use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Proto};
 use crate::stats::now_us;
+use crate::task::spawn_blocking;
 use bytes::{Bytes, BytesMut};
 use std::cell::RefCell;
 
@@ -134,7 +135,7 @@ pub(super) async fn execute(
             done
         })?
     } else {
-        let done = tokio::task::spawn_blocking(move || job.run(&mut Scratch::default())).await;
+        let done = spawn_blocking(move || job.run(&mut Scratch::default())).await;
         done.map_err(|_| Error::new("ERR the reply can't be computed"))??
     };
     let event = if let Across::Store { event } = found.across { event } else { "l:sortstore" };

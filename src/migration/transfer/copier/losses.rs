@@ -2,10 +2,10 @@
 
 use crate::cluster::{LostKeys, SlotSet};
 use crate::store::Store;
+use crate::task::spawn_blocking;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 
 /// The losses since the node was started.
 #[derive(Clone, Copy, Default)]

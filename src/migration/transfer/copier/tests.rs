@@ -72,7 +72,7 @@ fn a_leaving_node_asks_for_another_next_owner_instead_of_giving_up() {
 fn run(copier: &mut Copier) -> (mpsc::Receiver<Taken>, watch::Sender<Progress>) {
     let (taken, asked) = mpsc::channel(1);
     let (handovers, progress) = watch::channel(Progress::default());
-    let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
+    let task = crate::task::spawn(std::future::pending::<()>()).abort_handle();
     let (addr, mut slots) = ("h:2".to_owned(), SlotSet::default());
     slots.insert(0..20);
     copier.transfers.push(Running {
