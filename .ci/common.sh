@@ -54,10 +54,10 @@ cargo_deny() {
     cargo-deny --locked check --config .deny.toml --hide-inclusion-graph "$@"
 }
 
-# Builds target/debug/larder as the tests do. `cargo build` would compile dependencies again, with other features.
+# Builds target/debug/larder as the slow tests do. `cargo build` would compile dependencies again, with other features.
 need_larder() {
     need_test_tools
-    cargo test --locked --test tests --no-run
+    cargo test --locked --config .cargo/optimized.toml --test tests --no-run
 }
 
 # differential ROUNDS OPTION...: a round through a cluster or with compression takes longer, so it gets a part of them.
