@@ -93,9 +93,9 @@ pub(crate) use walk::scan_bytes_max;
 pub fn fuzz_journal(block: &[u8]) {
     use crate::state::{Role, Server};
     use crate::store::{Policy, Store};
-    let store = Some(Store::new(8 << 20, Policy::AllkeysLru).into());
-    let server = Server::new(Role::Node, Default::default(), store, 1, entries());
-    Replay::new(&server).apply(&server, block).ok();
+    let store = std::sync::Arc::new(Store::new(8 << 20, Policy::AllkeysLru));
+    let server = Server::new(Role::Node, Default::default(), Some(store.clone()), 1, entries());
+    Replay::new(&server.node_with(&store)).apply(&server, block).ok();
 }
 
 #[cfg(test)]

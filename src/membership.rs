@@ -54,6 +54,7 @@ pub use settings::{Kind, Settings};
 
 use crate::cluster::{ClusterHandle, ClusterTable, Identity, NodeId, Order};
 use crate::server::Server;
+use crate::state::NodeHandle;
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
 use network::Network;
@@ -138,8 +139,11 @@ impl Member {
             .filter(|_| server.process.is_server())
             .or(remembered);
         cluster.into_iter().for_each(|cluster| _ = server.process.home.set(cluster));
-        let parking = compat::parking::Parking::new(server.clone(), handle.clone())?;
-        let file = member_file::MemberFile::open(server.clone())?;
+        let open = |node: NodeHandle| {
+            let parking = compat::parking::Parking::new(node.clone(), handle.clone())?;
+            anyhow::Ok((parking, member_file::MemberFile::open(node)?))
+        };
+        let files = server.node_handle().map(open).transpose()?;
         let (started, wait) = sync_channel(1);
         let thread = std::thread::Builder::new().name("membership".to_owned()).spawn(move || {
             let options = LocalOptions::default();
@@ -187,7 +191,7 @@ impl Member {
                             handle,
                             orders,
                             settings.data,
-                            (parking, file),
+                            files,
                             replica,
                         ) {
                             driver.run().await;

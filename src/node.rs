@@ -24,6 +24,7 @@ use crate::command::{self, Found, Lock, stored_bytes};
 use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{Args, Error};
 use crate::server::Server;
+use crate::state::NodeHandle;
 use crate::store::{self, Busy, Keyspace, LockSet, Store};
 pub use compat::*;
 use member::Member;
@@ -41,6 +42,8 @@ type Request<'a> = (Found, &'a Args<'a>, u64);
 
 /// The service of a node. Each worker has one, and all share the store.
 pub struct Node {
+    node: NodeHandle,
+    /// The same as `node.store`. Holding it here saves each request a pointer chase.
     store: Arc<Store>,
     /// The checks of a cluster member, if the node is one.
     member: Option<Member>,
@@ -48,7 +51,6 @@ pub struct Node {
     relay: Option<Rc<Relay>>,
     /// The local coordinator, if this instance serves its clients.
     coordinator: Option<Rc<Coordinator>>,
-    server: Arc<Server>,
     /// Limits how many commands run in slices at the same time.
     walks: Arc<Semaphore>,
     /// When this worker last searched all shards for room in vain, in milliseconds since 1970.
@@ -65,9 +67,10 @@ impl Node {
         server: &Arc<Server>,
         worker: usize,
     ) -> Self {
-        following::register_listener(server);
+        let node = server.node_with(&store);
+        following::register_listener(&node);
         let relay = |cluster| Relay::new(cluster, controls, server, worker);
-        let node = Node { relay: server.member().map(relay), ..Node::bare(store, server, worker) };
+        let node = Node { relay: server.member().map(relay), ..Node::bare(node, worker) };
         if worker == 0 && server.member().is_some() {
             node.begin_reviews();
         }
@@ -75,13 +78,13 @@ impl Node {
     }
 
     /// Creates what executes requests, without the tasks that a node has once.
-    fn bare(store: Arc<Store>, server: &Arc<Server>, worker: usize) -> Self {
+    fn bare(node: NodeHandle, worker: usize) -> Self {
         Node {
-            store,
-            member: Member::of(server, worker),
+            store: node.store.clone(),
+            member: Member::of(&node.server, worker),
             relay: None,
             coordinator: None,
-            server: server.clone(),
+            node,
             walks: Arc::new(Semaphore::new(WALKS_MAX)),
             full_at: Cell::new(0),
             scratch: OnceCell::new(),
@@ -91,7 +94,7 @@ impl Node {
     /// Returns whether one worker serves all connections, so that no other worker needs the shards that a batch locks.
     /// This may change at any time.
     fn is_alone(&self) -> bool {
-        self.server.workers_in_use() == 1
+        self.node.server.workers_in_use() == 1
     }
 
     /// Returns whether a request runs a script, which may use any key.
@@ -118,7 +121,7 @@ impl Node {
             if held.holds(route_key) {
                 return Ok(true);
             }
-            held.lock_key(route_key).map_err(|Busy| self.server.scripts.running.busy())?;
+            held.lock_key(route_key).map_err(|Busy| self.node.server.scripts.running.busy())?;
             return Ok(false);
         }
         if matches!(found.row.lock, Lock::None | Lock::Queue) {
@@ -151,13 +154,13 @@ impl Node {
         now: u64,
     ) -> Result<(), Error> {
         let (spec, args) = (&request.0.row.spec, *request.1);
-        match command::make_room(&self.server, held, spec, args) {
+        match command::make_room(&self.node.server, held, spec, args) {
             Err(store::Error::OutOfMemory) if held.has_skipped && self.full_at.get() != now => {
                 held.release();
                 let room = self.store.lock_none(db, now).make_room(stored_bytes(spec, args));
                 room.inspect_err(|_| self.full_at.set(now))?;
                 self.switch_to(held, request, db, now)?;
-                Ok(command::make_room(&self.server, held, spec, args)?)
+                Ok(command::make_room(&self.node.server, held, spec, args)?)
             }
             room => Ok(room?),
         }
@@ -188,6 +191,6 @@ impl Node {
                 prefetch::lock_keys(&self.store, positions.map(|at| args.at(at)), db, now)
             }
         };
-        locked.map_err(|Busy| self.server.scripts.running.busy())
+        locked.map_err(|Busy| self.node.server.scripts.running.busy())
     }
 }

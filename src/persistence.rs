@@ -44,23 +44,22 @@ pub(crate) use triage::{Lone, end_quarantine, quarantined, triage};
 
 use crate::config::Setting;
 use crate::slot::SlotSet;
-use crate::state::Server;
+use crate::state::NodeHandle;
 use anyhow::{Result, anyhow, ensure};
 use directory::{FINAL, LATEST, LOG};
 use save::Content;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Creates and locks the directory of a node, and starts the thread that saves on request and by the rules.
-pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
+pub(crate) fn open(node: &NodeHandle, path: &Path) -> Result<()> {
     let lock = directory::lock(path)?;
-    server.saves.set_directory(path.to_owned(), lock);
-    let has_final = has_final(path)?;
+    node.saves.set_directory(path.to_owned(), lock);
+    let (server, has_final) = (&node.server, has_final(path)?);
     let is_alone = server.member().is_none();
     let has_rules = !server.config.text_of(Setting::Save).is_empty() || log::is_wanted(server);
     let loads_latest = is_alone && (has_rules || directory::has(path, LOG)?);
-    server.saves.is_suspended.store(has_final || loads_latest, Relaxed);
+    node.saves.is_suspended.store(has_final || loads_latest, Relaxed);
     // The cluster decides on a member's file. The next save of the empty node would replace any other one.
     let is_of_member = |file: Inspected| !is_alone && Note::read(&file.summary.note).is_some();
     if !has_final
@@ -74,30 +73,30 @@ pub(crate) fn open(server: &Arc<Server>, path: &Path) -> Result<()> {
              values: `larder import FILE ADDR` restores it"
         );
     }
-    background::start(server.clone())
+    background::start(node.clone())
 }
 
 /// Prepares a node without a directory, which may still save on request: see [`manual`].
-pub(crate) fn open_without_directory(server: &Arc<Server>) -> Result<()> {
-    if crate::command::can_save(server) { background::start(server.clone()) } else { Ok(()) }
+pub(crate) fn open_without_directory(node: &NodeHandle) -> Result<()> {
+    if crate::command::can_save(node) { background::start(node.clone()) } else { Ok(()) }
 }
 
 /// Keeps a final snapshot that must not be loaded for `larder import`. The node may serve afterwards.
-pub(crate) fn set_final_aside(server: &Server) -> Result<()> {
-    let directory = directory::of(server)?;
+pub(crate) fn set_final_aside(node: &NodeHandle) -> Result<()> {
+    let directory = directory::of(node)?;
     // An older snapshot must not take its place after a crash.
     replace_latest(directory)?;
     kept::set_aside(directory, LATEST)?;
-    consume_final(server)
+    consume_final(node)
 }
 
 /// Saves the keys of a member that has stopped with nobody to take them, for `larder import`.
-pub(crate) fn save_stranded(server: &Server) -> Result<()> {
-    let fences = server.member().and_then(|cluster| cluster.fences.as_ref());
-    let Some((fences, store)) = fences.zip(server.store.as_ref()) else { return Ok(()) };
-    let (slots, directory) = (fences.current().slots().clone(), directory::of(server)?);
-    if store.lock_none(0, 0).keys_of(&slots) > 0 && !has_final(directory)? {
-        save::save(server, LATEST, Content::Slots(&slots, &[]), &|| Ok(()))?;
+pub(crate) fn save_stranded(node: &NodeHandle) -> Result<()> {
+    let fences = node.server.member().and_then(|cluster| cluster.fences.as_ref());
+    let Some(fences) = fences else { return Ok(()) };
+    let (slots, directory) = (fences.current().slots().clone(), directory::of(node)?);
+    if node.store.lock_none(0, 0).keys_of(&slots) > 0 && !has_final(directory)? {
+        save::save(node, LATEST, Content::Slots(&slots, &[]), &|| Ok(()))?;
         let file = kept::set_aside(directory, LATEST)?.unwrap_or_default();
         tracing::warn!(
             file = %file.display(),
@@ -134,17 +133,17 @@ fn has_final(directory: &Path) -> Result<bool> {
 
 /// Writes the final snapshot of slots that the node no longer serves, with a note for the next process. No other
 /// snapshot is saved until [`consume_final`].
-pub(crate) fn save_final(server: &Server, slots: SlotSet, note: &[u8]) -> Result<Summary> {
-    write_final(server, Content::Slots(&slots, note))
+pub(crate) fn save_final(node: &NodeHandle, slots: SlotSet, note: &[u8]) -> Result<Summary> {
+    write_final(node, Content::Slots(&slots, note))
 }
 
-fn write_final(server: &Server, content: Content<'_>) -> Result<Summary> {
+fn write_final(node: &NodeHandle, content: Content<'_>) -> Result<Summary> {
     if let Some(why) = crate::filesystem::deferred::reason() {
         anyhow::bail!(why);
     }
-    server.saves.is_suspended.store(true, Relaxed);
+    node.saves.is_suspended.store(true, Relaxed);
     tracing::info!("saving the final snapshot");
-    Ok(save::save(server, FINAL, content, &|| Ok(()))?.0)
+    Ok(save::save(node, FINAL, content, &|| Ok(()))?.0)
 }
 
 /// Describes the final snapshot of a directory, without reading its keys.
@@ -153,14 +152,14 @@ pub(crate) fn inspect_final(directory: &Path) -> Result<Option<Summary>> {
 }
 
 /// Loads the final snapshot into an empty node that does not serve yet. After an error, the node is still empty.
-pub(crate) fn load_final(server: &Server) -> Result<Summary> {
-    Ok(load::logged(server, inspect(&directory::of(server)?.join(FINAL))?)?.summary)
+pub(crate) fn load_final(node: &NodeHandle) -> Result<Summary> {
+    Ok(load::logged(node, inspect(&directory::of(node)?.join(FINAL))?)?.summary)
 }
 
 /// Durably turns the final snapshot, if there is one, into an ordinary one. The node may serve afterwards.
-pub(crate) fn consume_final(server: &Server) -> Result<()> {
-    replace_latest(directory::of(server)?)?;
-    server.saves.is_suspended.store(false, Relaxed);
+pub(crate) fn consume_final(node: &NodeHandle) -> Result<()> {
+    replace_latest(directory::of(node)?)?;
+    node.saves.is_suspended.store(false, Relaxed);
     Ok(())
 }
 
@@ -173,8 +172,8 @@ fn replace_latest(directory: &Path) -> Result<()> {
 }
 
 /// Loads what a node outside a cluster starts with. Returns its log, if that was it. [`serve_alone`] must follow.
-pub(crate) fn load_alone(server: &Server) -> Result<Option<Inspected>> {
-    let path = directory::of(server)?;
+pub(crate) fn load_alone(node: &NodeHandle) -> Result<Option<Inspected>> {
+    let path = directory::of(node)?;
     let load = |name| {
         let file = inspect(&path.join(name))?;
         // The keys of its slots may have changed elsewhere, and it may have a part of others.
@@ -185,7 +184,7 @@ pub(crate) fn load_alone(server: &Server) -> Result<Option<Inspected>> {
             "{} belongs to a member of a cluster, which this node is not",
             file.path.display()
         );
-        load::logged(server, file)
+        load::logged(node, file)
     };
     let load = || {
         if has_final(path)? {
@@ -202,20 +201,20 @@ pub(crate) fn load_alone(server: &Server) -> Result<Option<Inspected>> {
 }
 
 /// Makes the directory of such a node ready for its changes.
-pub(crate) fn serve_alone(server: &Arc<Server>, log: Option<Inspected>) -> Result<()> {
-    let (path, has_log) = (directory::of(server)?, log.is_some());
+pub(crate) fn serve_alone(node: &NodeHandle, log: Option<Inspected>) -> Result<()> {
+    let (path, has_log) = (directory::of(node)?, log.is_some());
     let has_final = has_final(path)?;
     let rounds = log.and_then(|log| log.rounds).filter(|_| !has_final);
-    if rounds.is_none() && !log::is_wanted(server) {
+    if rounds.is_none() && !log::is_wanted(&node.server) {
         if has_log && !has_final {
             // It was loaded in part. An older snapshot must not take its place after a crash.
-            save_final(server, SlotSet::all(), &[])?;
+            save_final(node, SlotSet::all(), &[])?;
         }
         directory::remove(path, LOG)?;
     }
-    if has_log && !log::is_wanted(server) {
+    if has_log && !log::is_wanted(&node.server) {
         tracing::warn!("the log is loaded, but not continued: that needs --appendonly yes");
     }
-    log::start(server, rounds)?;
-    consume_final(server)
+    log::start(node, rounds)?;
+    consume_final(node)
 }

@@ -15,6 +15,7 @@ mod leases;
 mod lifecycle;
 mod local;
 mod metadata;
+mod node;
 mod process;
 pub(crate) mod reports;
 pub(crate) mod transactions;
@@ -61,16 +62,22 @@ pub(crate) use process::{NODE_CLIENTS_MIN, Process};
 
 use crate::cluster::ClusterHandle;
 use crate::config::{Config, Setting};
-use crate::resp::{Args, Error};
+use crate::resp::Args;
 use crate::script::Scripts;
 use crate::spec::Entry;
 use crate::stats::{Event, Events, Sample, SlowLog, Stats, WallClock, WorkerStats, now_us};
 use crate::store::{Keyspace, Store};
+use durability::saves::Saves;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio::sync::watch;
+
+/// The state that only a node has. Code that both roles share gets it from [`Server::node`].
+pub(crate) type NodeState = node::State<Server>;
+/// A [`Server`] with its [`NodeState`], for code that runs only at a node.
+pub(crate) type NodeHandle = node::Handle<Server>;
 
 /// The role of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,6 +109,8 @@ pub struct Server {
     pub config: Config,
     /// The keys, on a node.
     pub store: Option<Arc<Store>>,
+    /// Present exactly if `store` is.
+    node: Option<Arc<NodeState>>,
     /// The charge of the empty store.
     pub startup_bytes: u64,
     /// All commands, by id.
@@ -126,31 +135,22 @@ pub struct Server {
     pub(crate) relayed: Arc<Channels>,
     /// Whether, and until when, requests of clients are paused.
     pub pause: Pause,
-    /// The import that fills this node, if any.
-    pub(crate) intake: intake::Intake,
     /// Clients that are notified of changed keys.
     pub tracking: Arc<Tracking>,
-    /// The reader of DEBUG MIRROR.
-    pub(crate) mirror: parking_lot::Mutex<Option<crate::journal::Reader>>,
     /// Requests that wait for keys.
     pub waiters: Arc<Waiters>,
-    /// Its parts of transactions across nodes.
-    pub(crate) ledger: transactions::ledger::Ledger,
-    /// Those that it has coordinated.
+    /// The transactions across nodes that it has coordinated.
     pub(crate) transactions: crate::stats::TransactionStats,
-    /// The stream to its standby, or from its owner.
-    pub(crate) replication: durability::replication::Replication,
-    pub(crate) notes: durability::replication::Notes<Server>,
-    /// Its snapshots.
-    pub(crate) saves: durability::saves::Saves,
-    pub(crate) log: Arc<Log>,
+    /// The value of `appendonly` at the last [`Server::reconsider_log`], for clients that wait in WAITAOF.
+    pub(crate) wants_log: Arc<AtomicBool>,
+    /// What its stop was told about the final snapshot. A coordinator passes that on to the nodes of its process.
+    at_stop: parking_lot::Mutex<AtStop>,
     /// The known scripts.
     pub scripts: Scripts,
     /// Serves clients while a script takes too long. Set before the server listens.
     pub(crate) attendant: OnceLock<Box<dyn Attend>>,
     /// The coordinators that use this node.
     pub coordinators: Coordinators,
-    pub(crate) completions: completions::Completions,
     /// The counters.
     pub stats: Stats,
     /// Slow commands, on a node.
@@ -179,8 +179,6 @@ pub struct Server {
     pub cluster: OnceLock<Arc<ClusterHandle>>,
     /// What it shares with the other members of its process.
     pub(crate) process: Arc<Process<Server>>,
-    /// On a node: the coordinator whose workers it shares, and whose clients it serves without a link.
-    pub(crate) local_coordinator: OnceLock<Arc<Server>>,
     addr: OnceLock<SocketAddr>,
     stopping: watch::Sender<bool>,
     failed: AtomicBool,
@@ -218,16 +216,10 @@ impl Server {
             Role::Coordinator => relayed.clone(),
         };
         let workers_min = workers.min(config.number_of(Setting::WorkersMin) as usize);
-        let log = Arc::<Log>::default();
-        let marked = log.clone();
-        let mark_log = Box::new(move || marked.mark());
         let server = Arc::new(Server {
             role,
             config,
-            intake: intake::Intake::new(store.clone()),
-            ledger: transactions::ledger::Ledger::new(store.clone()),
-            replication: durability::replication::Replication::new(store.clone(), mark_log),
-            notes: durability::replication::Notes::new(),
+            node: store.clone().map(NodeState::new),
             startup_bytes: store.as_ref().map_or(0, |store| store.budget.used() as u64),
             store,
             commands,
@@ -243,14 +235,12 @@ impl Server {
             relayed,
             pause: Pause::default(),
             tracking: Arc::new(Tracking::new(events)),
-            mirror: Default::default(),
             waiters: Arc::default(),
-            saves: durability::saves::Saves::default(),
-            log,
+            wants_log: Arc::default(),
+            at_stop: Default::default(),
             scripts: Scripts::default(),
             attendant: OnceLock::new(),
             coordinators: Coordinators::default(),
-            completions: Default::default(),
             stats,
             slowlog: SlowLog::default(),
             events: Events::default(),
@@ -267,13 +257,30 @@ impl Server {
             default_maxmemory: OnceLock::new(),
             process,
             cluster: OnceLock::new(),
-            local_coordinator: OnceLock::new(),
             addr: OnceLock::new(),
             stopping: watch::Sender::new(false),
             failed: AtomicBool::new(false),
         });
         server.limit_clients();
         server
+    }
+
+    /// Returns its node state, if it has a store.
+    #[inline(always)]
+    pub(crate) fn node(&self) -> Option<&NodeState> {
+        self.node.as_deref()
+    }
+
+    /// Returns a handle for a node's code, if it has a store.
+    pub(crate) fn node_handle(self: &Arc<Self>) -> Option<NodeHandle> {
+        Some(NodeHandle { state: self.node.clone()?, server: self.clone() })
+    }
+
+    /// Returns the handle for a caller that has the store. A store that is not this server's gets a state of its own.
+    pub(crate) fn node_with(self: &Arc<Self>, store: &Arc<Store>) -> NodeHandle {
+        let own = self.node.clone().filter(|node| Arc::ptr_eq(&node.store, store));
+        let state = own.unwrap_or_else(|| NodeState::new(store.clone()));
+        NodeHandle { server: self.clone(), state }
     }
 
     /// Returns the time in microseconds since 1970.
@@ -288,35 +295,25 @@ impl Server {
         self.in_use.load(Relaxed)
     }
 
-    /// Checks that this node is no standby, has those that `min-replicas-to-write` asks for, and can write its log.
+    /// Returns whether this is a node whose output waits for a standby or a log.
     #[inline(always)]
-    pub(crate) fn check_writable(&self) -> Result<(), Error> {
-        self.log.check_writable()?;
-        self.replication.check_writable(self.config.min_replicas_to_write())
-    }
-
-    /// Makes output wait for the log, or not.
-    pub(crate) fn regulate_log(&self) {
-        self.log.regulate(self.config.choice_of(Setting::Appendfsync), &self.replication);
-    }
-
-    /// Waits until neither a takeover nor a power cut can undo what happened before the call. Returns for each of the two
-    /// whether that is so.
-    pub(crate) fn settled(&self) -> impl Future<Output = [bool; 2]> + Send + use<> {
-        self.replication.demand_sync();
-        let (standby, log) = (self.replication.settled(), self.log.settled(true));
-        async move { <[bool; 2]>::from(tokio::join!(standby, log)) }
+    pub(crate) fn is_holding(&self) -> bool {
+        self.node().is_some_and(|node| node.replication.is_holding())
     }
 
     /// Applies the settings of the log.
     pub(crate) fn reconsider_log(&self) {
-        self.log
-            .is_wanted
-            .store(self.config.number_of(crate::config::Setting::Appendonly) != 0, Relaxed);
-        self.regulate_log();
+        self.wants_log.store(self.config.number_of(Setting::Appendonly) != 0, Relaxed);
+        let Some(node) = self.node() else { return };
+        node.regulate_log(&self.config);
         // Its next round says whether replies wait for it.
-        self.log.mark();
-        self.log.changed.notify_one();
+        node.log.mark();
+        node.log.changed.notify_one();
+    }
+
+    /// Returns the status of its snapshots. A coordinator reports that of a node which has never saved.
+    pub(crate) fn save_status(&self) -> SaveStatus {
+        self.node().map_or_else(|| Saves::default().status(), |node| node.saves.status())
     }
 
     /// Returns how often keys and functions have changed.
@@ -326,12 +323,12 @@ impl Server {
 
     /// Returns how many of these changes no snapshot has.
     pub(crate) fn unsaved_changes(&self, keyspace: &Keyspace<'_>) -> u64 {
-        self.change_count(keyspace).saturating_sub(self.saves.status().changes)
+        self.change_count(keyspace).saturating_sub(self.save_status().changes)
     }
 
     /// Returns the Unix time of the latest snapshot of this run, or else of its start.
     pub(crate) fn last_save(&self) -> u64 {
-        self.saves.status().last.map_or(self.started_unix, |saved| saved.unix_s)
+        self.save_status().last.map_or(self.started_unix, |saved| saved.unix_s)
     }
 
     /// Returns how often a connection has moved from one worker to another.
@@ -471,9 +468,11 @@ impl Server {
 
     /// Keeps keys from expiring during a pause, unless the clients of other servers go on using them.
     fn pause_stores(&self) {
-        self.intake.pause_store(&self.pause);
+        self.node().inspect(|node| node.intake.pause_store(&self.pause));
         if self.process.is_alone() || !self.pause.is_known() {
-            self.own_primaries().iter().for_each(|node| node.intake.pause_store(&self.pause));
+            for node in self.own_primaries().iter().filter_map(|it| it.node()) {
+                node.intake.pause_store(&self.pause);
+            }
         }
     }
 
@@ -500,15 +499,6 @@ impl Server {
         let cluster =
             self.cluster_handle().filter(|_| self.role == Role::Node && !self.is_stopping());
         cluster.is_some_and(|cluster| cluster.end())
-    }
-
-    /// Sends the tickets of imported slots to the standby, if they have changed or the stream is new.
-    pub(crate) fn note_tickets(&self, is_new: bool) {
-        let Some(cluster) = self.member().filter(|_| self.replication.is_sending()) else { return };
-        cluster.imports.tell_tickets(is_new, |tickets| {
-            let note = serde_json::to_vec(tickets).unwrap_or_default();
-            self.replication.note(durability::replication::Kind::Tickets, &note);
-        });
     }
 
     /// Starts to stop: accepts no new connections, sends the replies to requests in flight, and closes connections.

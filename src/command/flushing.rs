@@ -37,12 +37,13 @@ impl Flushing {
         note: fn(&Imports, DbSet, Epoch),
     ) -> Result<Option<Self>, Error> {
         let Some(cluster) = cx.server.member().cloned() else { return Ok(None) };
-        if cluster.is_halted.load(SeqCst) && !cx.server.ledger.is_applying_to_all() {
+        let is_applying = || cx.server.node().is_some_and(|it| it.ledger.is_applying_to_all());
+        if cluster.is_halted.load(SeqCst) && !is_applying() {
             return Err(Error::new("TRYAGAIN This node is handing its slots to its standby"));
         }
         cluster.stop.flushes.fetch_add(1, SeqCst);
         // The snapshot waits for a transaction that was prepared in time.
-        if cluster.stop.is_sealed() && !cx.server.ledger.is_applying_to_all() {
+        if cluster.stop.is_sealed() && !is_applying() {
             cluster.stop.flushes.fetch_sub(1, SeqCst);
             return Err(Error::CLUSTER_DOWN);
         }

@@ -5,7 +5,7 @@ use super::replay::Replay;
 use super::table::INDEX;
 use crate::resp::{Args, Error};
 use crate::spec::Entry;
-use crate::state::{Queue, Server};
+use crate::state::{NodeHandle, Queue};
 
 /// Returns every command and subcommand, by id.
 pub fn all() -> &'static [Numbered] {
@@ -65,8 +65,8 @@ pub(crate) fn find(name: &[u8]) -> Option<Found> {
 
 impl Replay {
     /// Prepares to fill the store of a node, with the commands of the table.
-    pub(crate) fn new(server: &Server) -> Self {
-        Replay::of(&INDEX, server, server.store.clone())
+    pub(crate) fn new(node: &NodeHandle) -> Self {
+        Replay::of(&INDEX, &node.server, node.store.clone())
     }
 }
 

@@ -142,27 +142,26 @@ fn execute(
 /// Applies a journal to a whole store that serves no clients.
 pub(crate) struct Replay {
     index: &'static Index,
-    receiver: Option<Receiver>,
+    receiver: Receiver,
     session: Session,
 }
 
 impl Replay {
     /// Prepares to fill any store.
-    pub(super) fn of(index: &'static Index, server: &Server, store: Option<Arc<Store>>) -> Self {
+    pub(super) fn of(index: &'static Index, server: &Server, store: Arc<Store>) -> Self {
         let mut session = Session::new(Client::inner(0), server);
         session.begin_import();
-        Replay { index, receiver: store.map(|store| Receiver::new(store, 0)), session }
+        Replay { index, receiver: Receiver::new(store, 0), session }
     }
 
     /// Adds milliseconds to the sender's times.
     pub(crate) fn shifted(self, shift_ms: i64) -> Self {
-        let receiver = self.receiver.map(|old| Receiver::new(old.store().clone(), shift_ms));
-        Replay { receiver, ..self }
+        Replay { receiver: Receiver::new(self.receiver.store().clone(), shift_ms), ..self }
     }
 
     /// Lets the store compress values that do not fit otherwise.
     pub(crate) fn expect_compressed(&mut self) {
-        self.receiver.iter_mut().for_each(Receiver::expect_compressed);
+        self.receiver.expect_compressed();
     }
 
     /// Executes a command that adds to the key in its first argument.
@@ -172,7 +171,7 @@ impl Replay {
         db: u8,
         words: &[&[u8]],
     ) -> Result<(), Error> {
-        let (store, request) = (server.store.as_ref().ok_or(Error::SYNTAX)?, ArgsBuf::build(words));
+        let (store, request) = (self.receiver.store(), ArgsBuf::build(words));
         let (args, now, _rules) = (request.args(), now_us() / 1000, Rules::pin());
         let (found, hash) = (self.index.lookup(args)?, store.hash(args.at(1)));
         let mut keyspace = store.lock_none(db, now);
@@ -187,7 +186,7 @@ impl Replay {
 
     /// Applies a block. Returns the number of keys for which there was no memory.
     pub(crate) fn apply(&mut self, server: &Server, block: &[u8]) -> Result<usize, Damaged> {
-        let receiver = self.receiver.as_mut().ok_or(Damaged)?;
+        let receiver = &mut self.receiver;
         let missing = apply((self.index, server, &mut self.session), receiver, (block, Scope::All));
         missing.map(|missing| missing.len()).map_err(|_| Damaged)
     }

@@ -34,7 +34,7 @@ pub(crate) fn is_logging(server: &Server) -> bool {
 
 /// Returns whether a node has a standby in sync that keeps a log.
 pub(crate) fn has_standby_log(server: &Server) -> bool {
-    let cluster = server.member().filter(|_| server.replication.is_protected());
+    let cluster = server.node().filter(|node| node.replication.is_protected()).and(server.member());
     cluster.is_some_and(|it| {
         it.cluster_view().table.stream_from(it.id).is_some_and(|it| it.standby_logs)
     })
@@ -98,7 +98,8 @@ pub(super) fn wait(
     let request = ReplicaWait::parse(cx.server, args)?;
     // The writes of a transaction or script reach the log only at its end.
     let is_alone = !cx.session.in_exec && !cx.server.scripts.running.is_on();
-    request.answer(Copies { log: is_alone && cx.server.log.is_synced(), standby: false }, reply);
+    let log = is_alone && cx.server.node().is_some_and(|node| node.log.is_synced());
+    request.answer(Copies { log, standby: false }, reply);
     Ok(())
 }
 
@@ -111,11 +112,13 @@ pub(super) fn protected(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let epoch = u64::try_from(int(args.at(2))?).map_err(|_| Error::NOT_INTEGER)?;
-    let has_log = cx.server.log.promised().is_some() && cx.server.log.status().failure.is_none();
+    let node = cx.server.node();
+    let has_log =
+        node.is_some_and(|it| it.log.promised().is_some() && it.log.status().failure.is_none());
     let is_protected = match args.len() {
-        3 => cx.server.replication.is_protected(),
+        3 => node.is_some_and(|it| it.replication.is_protected()),
         4 if args.is(3, "SYNC") => {
-            cx.server.replication.demand_sync();
+            node.inspect(|it| it.replication.demand_sync());
             // A failed log would close a link that other clients share.
             cx.session.exposure.bits |= if has_log { Exposure::DURABLE } else { 0 };
             false

@@ -123,7 +123,7 @@ pub(super) fn tracking(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if let Some(coordinator) = cx.server.local_coordinator.get()
+    if let Some(coordinator) = cx.server.local_coordinator()
         && cx.session.is_link()
         && args.len() == 5
         && args.is(3, "REDIRECT")

@@ -320,7 +320,7 @@ pub(crate) fn full_memory(full: u64, limit: u64) -> u64 {
 fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> Written {
     writeln!(out, "loading:{}\r", u8::from(server.phase() == crate::state::Phase::Loading))?;
     writeln!(out, "async_loading:0\r\ncurrent_cow_size:0\r")?;
-    let status = server.saves.status();
+    let status = server.save_status();
     writeln!(out, "rdb_changes_since_last_save:{}\r", server.unsaved_changes(keyspace))?;
     writeln!(out, "rdb_bgsave_in_progress:{}\r", u8::from(status.is_in_progress()))?;
     writeln!(out, "rdb_last_save_time:{}\r", server.last_save())?;
@@ -330,8 +330,8 @@ fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut Strin
         let seconds = time.map_or(-1, |time| time.as_secs() as i64);
         writeln!(out, "rdb_{name}_bgsave_time_sec:{seconds}\r")?;
     }
-    let (visited, keys) = match running {
-        Some(_) => (server.saves.visited(), keyspace.databases().iter().map(|db| db.keys).sum()),
+    let (visited, keys) = match running.and(server.node()) {
+        Some(node) => (node.saves.visited(), keyspace.databases().iter().map(|db| db.keys).sum()),
         None => (0, 0_u64),
     };
     writeln!(out, "current_save_keys_processed:{visited}\r\ncurrent_save_keys_total:{keys}\r")?;
@@ -342,7 +342,8 @@ fn persistence_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut Strin
 }
 
 fn log_fields(server: &Server, out: &mut String) -> Written {
-    let (status, is_on) = (server.log.status(), server.config.number_of(Setting::Appendonly) != 0);
+    let status = server.node().map(|node| node.log.status()).unwrap_or_default();
+    let is_on = server.config.number_of(Setting::Appendonly) != 0;
     let running = status.rewriting_since.map(|since| since.elapsed());
     // Scripts wait for the end of a rewrite as soon as they have asked for it.
     let is_due = status.is_rewrite_requested || !status.is_open && status.failed_rewrites == 0;
@@ -375,7 +376,7 @@ fn log_fields(server: &Server, out: &mut String) -> Written {
         writeln!(out, "aof_buffer_length:{}\r", status.backlog.bytes())?;
         let awaits_sync = status.is_open
             && SyncPolicy::Never != server.config.choice_of(Setting::Appendfsync)
-            && !server.log.is_synced();
+            && server.node().is_some_and(|node| !node.log.is_synced());
         writeln!(out, "aof_pending_bio_fsync:{}\r", u8::from(awaits_sync))?;
         writeln!(out, "aof_delayed_fsync:{}\r", status.delays)?;
     }
@@ -436,7 +437,7 @@ fn stats_section(
         ("pubsubshard_channels", channels(Topic::Shard)),
         ("latest_fork_usec", 0),
         ("total_forks", 0),
-        ("sync_full", server.replication.status().streams),
+        ("sync_full", server.node().map_or(0, |node| node.replication.status().streams)),
         ("sync_partial_ok", 0),
         ("sync_partial_err", 0),
         ("slave_expires_tracked_keys", 0),
@@ -534,12 +535,13 @@ fn larder_section(server: &Server, out: &mut String) -> Written {
         writeln!(out, "larder_cluster_problem:{}\r", service.problem)?;
     }
     writeln!(out, "atomicity:{}\r", server.atomicity().name())?;
-    let (transactions, (locked, in_doubt)) = (&server.transactions, server.ledger.census());
-    if server.store.is_none() {
+    if server.node().is_none() {
+        let transactions = &server.transactions;
         writeln!(out, "transactions_committed:{}\r", transactions.committed.load(Relaxed))?;
         writeln!(out, "transactions_failed:{}\r", transactions.failed.load(Relaxed))?;
         writeln!(out, "transaction_conflicts:{}\r", transactions.conflicts.load(Relaxed))?;
-    } else if server.cluster_handle().is_some() {
+    } else if let Some(node) = server.cluster_handle().and(server.node()) {
+        let (locked, in_doubt) = node.ledger.census();
         writeln!(out, "transaction_parts_locked:{locked}\r")?;
         writeln!(out, "transaction_parts_in_doubt:{in_doubt}\r")?;
     }

@@ -91,7 +91,7 @@ impl Transactions {
     pub(crate) fn of(server: &Server) -> Option<Self> {
         server.cluster_handle()?;
         let (stats, colocate) = (&server.transactions, server.config.text_of(Setting::Colocate));
-        let (parts_locked, parts_in_doubt) = server.ledger.census();
+        let (parts_locked, parts_in_doubt) = server.node().map_or((0, 0), |it| it.ledger.census());
         let automatic = server.metadata.current().automatic.clone();
         let mut worth_a_rule = stats.worth_a_rule(&colocate);
         worth_a_rule

@@ -30,7 +30,8 @@ pub(crate) struct Pairing {
 
 impl Pairing {
     pub(crate) fn of(server: &Server) -> Self {
-        let (is_standby, status) = (is_standby(server), server.replication.status());
+        let is_standby = is_standby(server);
+        let status = server.node().map(|node| node.replication.status()).unwrap_or_default();
         let view = server.member().map(|cluster| (cluster.id, cluster.cluster_view()));
         let pair = view.as_ref().and_then(|(id, view)| match is_standby {
             true => view.table.stream_to(*id),

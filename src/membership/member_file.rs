@@ -8,6 +8,7 @@ use crate::filesystem::deferred;
 use crate::journal::{Damaged, frame};
 use crate::persistence::{self, Found};
 use crate::server::Server;
+use crate::state::NodeHandle;
 use crate::state::durability::replication::Kind;
 use crate::task::spawn_blocking;
 use anyhow::{Context, Result};
@@ -32,10 +33,10 @@ struct Unusable {
 }
 
 impl Unusable {
-    fn find(server: &Server, found: Option<&Found>) -> Option<Self> {
-        let process = &server.process;
-        let own = server.member().filter(|_| process.is_server() && !process.is_alone())?.id;
-        let (path, writer, why) = match persistence::quarantined(server.saves.directory()?) {
+    fn find(node: &NodeHandle, found: Option<&Found>) -> Option<Self> {
+        let process = &node.server.process;
+        let own = node.server.member().filter(|_| process.is_server() && !process.is_alone())?.id;
+        let (path, writer, why) = match persistence::quarantined(node.saves.directory()?) {
             Some(path) => (path, own, "is damaged"),
             None => {
                 let found = found.filter(|it| it.note.provenance.node != own)?;
@@ -68,7 +69,7 @@ impl Unusable {
 }
 
 pub(super) struct MemberFile {
-    server: Arc<Server>,
+    node: NodeHandle,
     /// What an earlier process has left, until it is retired.
     found: Option<Found>,
     unusable: Option<Unusable>,
@@ -81,24 +82,24 @@ impl MemberFile {
     ///
     /// # Errors
     /// There is one, but it is damaged; or the log cannot be written.
-    pub(super) fn open(server: Arc<Server>) -> Result<Self> {
+    pub(super) fn open(node: NodeHandle) -> Result<Self> {
         let directory =
-            server.saves.directory().filter(|_| persistence::pending_for(&server).is_none());
+            node.saves.directory().filter(|_| persistence::pending_for(&node).is_none());
         let found = directory.map(persistence::find).transpose()?.flatten();
-        if server.saves.directory().is_some() {
-            persistence::begin_member(&server, found.is_some())?;
+        if node.saves.directory().is_some() {
+            persistence::begin_member(&node, found.is_some())?;
         }
-        server.member().iter().for_each(|cluster| cluster.stop.set_sealed(found.is_some()));
+        node.server.member().iter().for_each(|cluster| cluster.stop.set_sealed(found.is_some()));
         let keys = found.as_ref().map_or(0, |found| found.file.summary.keys);
-        let unusable = Unusable::find(&server, found.as_ref());
-        Ok(MemberFile { server, found, unusable, task: None, keys: Arc::new(keys.into()) })
+        let unusable = Unusable::find(&node, found.as_ref());
+        Ok(MemberFile { node, found, unusable, task: None, keys: Arc::new(keys.into()) })
     }
 
     /// Returns whether the node must send no heartbeat yet. The authority would take it for a node that has lost its keys,
     /// and might let its slots start empty. While it is silent, they fail over or wait as if its machine were down.
     pub(super) fn keeps_node_out(&mut self) -> bool {
-        if self.unusable.take_if(|it| it.is_needed(&self.server) == Some(false)).is_some() {
-            self.server.saves.directory().into_iter().for_each(persistence::end_quarantine);
+        if self.unusable.take_if(|it| it.is_needed(&self.node.server) == Some(false)).is_some() {
+            self.node.saves.directory().into_iter().for_each(persistence::end_quarantine);
         }
         self.unusable.is_some()
     }
@@ -119,39 +120,39 @@ impl MemberFile {
     /// Makes the node what a standby is at the end of its stream. `provenance` is what its keys are then.
     pub(super) fn load(&mut self, provenance: Option<Provenance>) {
         let found = self.found.clone().zip(provenance);
-        self.begin(Work::Load, move |server| {
+        self.begin(Work::Load, move |node| {
             let (Found { file, note }, mut provenance) = found.context("there is no file")?;
             // Its log names this process, so it must stop being exact if the log is turned off.
             if provenance.source == Source::Final {
                 provenance.source = Source::SyncedLog;
             }
             // Prepared transactions come first, as they keep their keys from expiring.
-            let estate = &server.replication.estate;
-            apply_notes(server, &note.frames)
+            let estate = &node.replication.estate;
+            apply_notes(node, &note.frames)
                 .and_then(|()| estate.load(provenance, &note.frames, file.summary.unix_ms))
                 .with_context(|| format!("cannot load {}", file.path.display()))?;
-            persistence::load_found(server, file)
+            persistence::load_found(node, file)
         });
     }
 
     /// Saves the node, which has the keys of some slots. Nothing but flushes under way may change it any more.
     pub(super) fn save(&mut self, provenance: Provenance, slots: SlotSet) {
         let (keys, runtime) = (self.keys.clone(), Handle::current());
-        self.begin(Work::Save, move |server| {
-            await_flushes(server);
-            count_keys(server, &slots, &keys);
-            server.replication.estate.freeze(provenance);
-            persistence::save_estate(server, &runtime)
+        self.begin(Work::Save, move |node| {
+            await_flushes(&node.server);
+            count_keys(node, &slots, &keys);
+            node.replication.estate.freeze(provenance);
+            persistence::save_estate(node, &runtime)
         });
     }
 
     /// Makes a final snapshot an ordinary one, as the node goes on with its keys.
     pub(super) fn retire(&mut self) {
         self.found = None;
-        if self.server.saves.directory().is_some() {
-            self.begin(Work::Retire, |server| {
-                let server = server.clone();
-                deferred::run(move || persistence::consume_final(&server))
+        if self.node.saves.directory().is_some() {
+            self.begin(Work::Retire, |node| {
+                let node = node.clone();
+                deferred::run(move || persistence::consume_final(&node))
             });
         }
     }
@@ -159,12 +160,12 @@ impl MemberFile {
     /// Sets the files aside, as the node goes on without their keys.
     pub(super) fn discard(&mut self, why: &'static str) {
         let found = self.found.take();
-        self.begin(Work::Discard, move |server| {
-            if server.saves.directory().is_none() {
+        self.begin(Work::Discard, move |node| {
+            if node.saves.directory().is_none() {
                 return Ok(());
             }
             let path = found.as_ref().map(|found| found.file.path.clone()).unwrap_or_default();
-            let kept = persistence::set_all_aside(server, &path)?;
+            let kept = persistence::set_all_aside(node, &path)?;
             let Some((kept, Found { note, file })) = kept.zip(found) else { return Ok(()) };
             let (is_final, name) = (note.provenance.source == Source::Final, kept.display());
             if note.slots().is_empty() || why == SERVED && (note.provenance.is_copy || !is_final) {
@@ -175,16 +176,16 @@ impl MemberFile {
                     keys = Some(file.summary.keys).filter(|&keys| keys > 0),
                     "this node starts empty. Its file is not loaded, as its values may be outdated: {why}. To load the keys \
                      nevertheless, with the directories of all nodes: larder restore --unloaded {} COORDINATOR",
-                    server.config.text_of(Setting::SnapshotDir)
+                    node.server.config.text_of(Setting::SnapshotDir)
                 );
             }
             Ok(())
         });
     }
 
-    fn begin(&mut self, work: Work, run: impl FnOnce(&Arc<Server>) -> Result<()> + Send + 'static) {
-        let server = self.server.clone();
-        self.task = Some((work, spawn_blocking(move || run(&server))));
+    fn begin(&mut self, work: Work, run: impl FnOnce(&NodeHandle) -> Result<()> + Send + 'static) {
+        let node = self.node.clone();
+        self.task = Some((work, spawn_blocking(move || run(&node))));
     }
 
     /// Waits until the work has ended. Cancelling this call loses nothing.
@@ -196,10 +197,10 @@ impl MemberFile {
     }
 }
 
-fn apply_notes(server: &Server, frames: &[u8]) -> Result<(), Damaged> {
-    let (kinds, notes) = (server.notes.kinds(), frame::notes(frames)?);
+fn apply_notes(node: &NodeHandle, frames: &[u8]) -> Result<(), Damaged> {
+    let (kinds, notes) = (node.notes.kinds(), frame::notes(frames)?);
     let mut inherited = notes.into_iter().filter(|&(kind, _)| kind < Kind::Position as u8);
-    inherited.try_for_each(|(kind, note)| kinds.get(&kind).ok_or(Damaged)?.apply(server, note))
+    inherited.try_for_each(|(kind, note)| kinds.get(&kind).ok_or(Damaged)?.apply(node, note))
 }
 
 /// Waits for flushes and swaps, which no fence does.
@@ -209,8 +210,6 @@ pub(super) fn await_flushes(server: &Server) {
     }
 }
 
-pub(super) fn count_keys(server: &Server, slots: &SlotSet, keys: &AtomicU64) {
-    if let Some(store) = &server.store {
-        keys.store(store.lock_none(0, server.now_us() / 1000).keys_of(slots), SeqCst);
-    }
+pub(super) fn count_keys(node: &NodeHandle, slots: &SlotSet, keys: &AtomicU64) {
+    keys.store(node.store.lock_none(0, node.server.now_us() / 1000).keys_of(slots), SeqCst);
 }

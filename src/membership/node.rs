@@ -37,7 +37,7 @@ use crate::net::reachable;
 use crate::node::inheritance;
 use crate::server::Server;
 use crate::slot::slot_of;
-use crate::store::Store;
+use crate::state::NodeHandle;
 use crate::task::spawn_blocking;
 use colocation::Colocation;
 use disk_health::DiskHealth;
@@ -64,7 +64,7 @@ pub(super) struct Driver {
     server: Arc<Server>,
     cluster: Arc<ClusterHandle>,
     orders: Receiver<Order>,
-    store: Arc<Store>,
+    node: NodeHandle,
     duplicate: Duplicate,
     replica: Replica,
     data: Option<Arc<DataDir>>,
@@ -124,12 +124,13 @@ impl Driver {
         cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         data: Option<DataDir>,
-        (parking, file): (Parking, MemberFile),
+        files: Option<(Parking, MemberFile)>,
         replica: Replica,
     ) -> Option<Self> {
-        let (store, published) = (server.store.clone()?, cluster.fences.as_ref()?.current());
-        inheritance::register(&server);
-        let copier = Copier::new(server.clone(), cluster.clone(), store.clone());
+        let (node, published) = (server.node_handle()?, cluster.fences.as_ref()?.current());
+        let (parking, file) = files?;
+        inheritance::register(&node);
+        let copier = Copier::new(node.clone(), cluster.clone());
         let mut lease =
             Lease::new(identity, capacity(server.config.number_of(Setting::Maxmemory)), now_ms());
         lease.offer(
@@ -144,7 +145,7 @@ impl Driver {
         let enrolment = Enrolment::new(data.clone());
         lease.set_fresh(!enrolment.has_cluster() && file.found().is_none());
         Some(Driver {
-            pairing: Pairing::new(&server, file.found().is_some()),
+            pairing: Pairing::new(&node, file.found().is_some()),
             file,
             life: Life::default(),
             disk: DiskHealth::default(),
@@ -158,7 +159,7 @@ impl Driver {
             server,
             cluster,
             orders,
-            store,
+            node,
             duplicate,
             enrolment,
             data,
@@ -219,7 +220,7 @@ impl Driver {
                         }
                         if self.has_imported(&fence) {
                             // No snapshot of this node has the keys of these slots.
-                            server.saves.is_outdated.store(true, Relaxed);
+                            self.node.saves.is_outdated.store(true, Relaxed);
                         }
                         self.published = fence;
                     }
@@ -249,7 +250,7 @@ impl Driver {
                 swept = ended(&mut self.sweep), if self.sweep.is_some() => self.swept(swept),
                 Some(Ok(done)) = self.colocation.tasks.join_next() => self.colocation.take(done),
                 () = server.metadata.news.notified() => {}
-                () = server.ledger.in_doubt.notified(), if self.recovery.may_ask(now) => self.ask_parties(),
+                () = self.node.ledger.in_doubt.notified(), if self.recovery.may_ask(now) => self.ask_parties(),
                 Some(answers) = self.recovery.held.join_next() => self.send_inquiries(answers.unwrap_or_default()),
                 () = server.stopped(), if !was_stopping => {}
             }
@@ -375,7 +376,7 @@ impl Driver {
     /// Returns whether a fence has new slots with keys, other than those that the node has begun with.
     fn has_imported(&self, fence: &Fence) -> bool {
         let gained = fence.slots().without(self.published.slots()).without(&self.resting);
-        !gained.is_empty() && self.store.lock_none(0, 0).keys_of(&gained) > 0
+        !gained.is_empty() && self.node.store.lock_none(0, 0).keys_of(&gained) > 0
     }
 
     /// Ends a node whose log could never be loaded.
@@ -422,7 +423,7 @@ impl Driver {
                     }
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = capacity(self.server.config.number_of(Setting::Maxmemory));
-                    let mut profile = profile(&self.server, &self.store, self.transfers.clone());
+                    let mut profile = profile(&self.node, self.transfers.clone());
                     profile.pairing = self.lease.report();
                     self.network.profile = Some(profile);
                     self.network.awaited_epoch =
@@ -477,7 +478,7 @@ impl Driver {
         }
         self.parking.advance(self.lease.cluster_table());
         self.advance_pairing();
-        if self.parking.is_loading() || self.pairing.is_taking_over(&self.server) {
+        if self.parking.is_loading() || self.pairing.is_taking_over(&self.node) {
             return self.hide();
         }
         while let Some(step) = self.steps.front() {
@@ -501,7 +502,7 @@ impl Driver {
                     }
                     break;
                 }
-                Step::Replicate if self.pairing.replicate(&self.server) => break,
+                Step::Replicate if self.pairing.replicate(&self.node) => break,
                 Step::Replicate => {}
                 // The final snapshot will have the keys.
                 Step::HandOver(_) if self.life.is_committing() => break,
@@ -519,7 +520,7 @@ impl Driver {
                     self.copier.follow_table(taken, self.lease.cluster_table());
                     self.copier.give_up_lost(self.lease.cluster_table());
                     if self.lease.cluster_table().has_tenures() {
-                        self.copier.withhold(&self.down, || self.server.ledger.pinned(false));
+                        self.copier.withhold(&self.down, || self.node.ledger.pinned(false));
                     }
                     if self.copier.hand_over(taken, now) {
                         break;
@@ -589,7 +590,7 @@ impl Driver {
         if !(self.published.has_all() && fence.has_all()) {
             self.server.tracking.note_flush();
         }
-        let (cluster, store) = (self.cluster.clone(), self.store.clone());
+        let (cluster, store) = (self.cluster.clone(), self.node.store.clone());
         self.publishing = Some(spawn_blocking(move || {
             if let Some(fences) = &cluster.fences {
                 fences.publish(&fence);
@@ -625,14 +626,14 @@ impl Driver {
         }
         if !slots.is_empty() {
             // A transaction may still write to them.
-            slots = slots.without(&self.server.ledger.pinned(false));
+            slots = slots.without(&self.node.ledger.pinned(false));
         }
         // Requests under the older fence still need the keys, and so does a count of lost ones.
         let is_needed = self.publishing.is_some()
             || self.copier.lost().pending > 0
             || self.colocation.is_pending;
         if self.sweep.is_none() && !is_needed && !self.pairing.is_mirror() && !slots.is_empty() {
-            let (store, server) = (self.store.clone(), self.server.clone());
+            let (store, server) = (self.node.store.clone(), self.server.clone());
             let is_urgent = self.is_sweep_urgent.clone();
             self.sweep =
                 Some(spawn_blocking(move || remove_keys(&store, slots, &server.stats, &is_urgent)));
@@ -662,7 +663,7 @@ impl Driver {
         if hidden == self.hidden {
             return;
         }
-        self.store.hide(&hidden);
+        self.node.store.hide(&hidden);
         self.hidden = hidden;
     }
 

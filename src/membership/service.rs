@@ -9,7 +9,7 @@ use crate::cluster::{
 use crate::config::{Setting, format_size};
 use crate::logging::{is_exiting, is_starting};
 use crate::server::Server;
-use crate::store::Store;
+use crate::state::NodeHandle;
 
 /// How long a node may be without a lease before its subscribers are disconnected. Often nobody has missed a message:
 /// while the authority restarts, no node serves, and then each keeps its slots. If a node has lost slots meanwhile, it
@@ -88,7 +88,8 @@ pub(super) fn publish_versions(cluster: &ClusterHandle, spoken: NegotiatedVersio
 }
 
 /// Returns the settings of this node that coordinators check.
-pub(super) fn profile(server: &Server, store: &Store, transfers: Transfers) -> Profile {
+pub(super) fn profile(node: &NodeHandle, transfers: Transfers) -> Profile {
+    let (server, store) = (&node.server, &node.store);
     let is_loopback = server.addr().is_some_and(|addr| addr.ip().is_loopback());
     let used_bytes = store.budget.used() as u64;
     Profile {

@@ -19,7 +19,8 @@ pub(super) fn figures(
     report: Option<Statistics>,
     warnings: Vec<Warning>,
 ) -> Figures {
-    let has_keys = report.is_some() && member.role == Role::Node;
+    let node = member.node();
+    let has_keys = report.is_some() && node.is_some();
     let report = report.unwrap_or_else(|| Statistics::without_keys(member));
     let cluster = member.cluster_handle().filter(|_| member.role != Role::Node);
     Figures {
@@ -29,13 +30,14 @@ pub(super) fn figures(
         standby_bytes: None,
         transactions: Transactions::of(member),
         standbys: cluster.and_then(|cluster| cluster.standbys()),
-        streams: Some(member.replication.status())
+        streams: node
+            .map(|it| it.replication.status())
             .filter(|own| own.streams > 0)
             .map(|own| (own.streams, own.stalls)),
         evicted_by_moves: member.member().map(|cluster| cluster.imports.evicted()),
-        fills: member.store.as_ref().map(|store| store.fills.stats()),
-        saves: member.saves.directory().map(|_| member.saves.status()),
-        log: member.log.outflow().map(|_| member.log.status()),
+        fills: node.map(|it| it.store.fills.stats()),
+        saves: node.and_then(|it| it.saves.directory().map(|_| it.saves.status())),
+        log: node.and_then(|it| it.log.outflow().map(|_| it.log.status())),
         table: table_state(member),
     }
 }

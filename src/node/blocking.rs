@@ -19,9 +19,9 @@ use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
 use crate::server::{Call, Client, Outcome, Replies, Server, Session, sleep};
 use crate::state::colocation;
 use crate::state::transactions::ledger::SlotAccess;
-use crate::state::{Awaited, BlockingRequest, Ended, Need, Position, Request, Waiter};
+use crate::state::{Awaited, BlockingRequest, Ended, Need, NodeHandle, Position, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
-use crate::store::{Keyspace, Store};
+use crate::store::Keyspace;
 use crate::task::spawn_local;
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -87,6 +87,7 @@ fn permission(server: &Server, blocked: &Request) -> Option<Result<(), Error>> {
 ///
 /// A tracking client reads the keys once more: the write that serves it has ended the tracking of its first read.
 fn retry(
+    node: &NodeHandle,
     cx: &mut Context<'_, '_>,
     blocked: &Request,
     args: Args<'_>,
@@ -116,7 +117,7 @@ fn retry(
     if blocked.ticket.lease.is_some() && found.row.has(flag::WRITE) {
         let outcome = reply.take();
         reply.extend_shared(&outcome);
-        cx.server.waiters.delegated.note(&cx.server.replication, blocked.ticket.id, outcome);
+        cx.server.waiters.delegated.note(&node.replication, blocked.ticket.id, outcome);
     }
     Some(reply)
 }
@@ -181,10 +182,10 @@ fn is_served_here(server: &Server, key: &[u8]) -> bool {
 }
 
 /// Locks a further key of a blocked request without waiting. Returns whether it may be used.
-fn try_use(server: &Server, keyspace: &mut Keyspace<'_>, key: &[u8]) -> bool {
-    is_served_here(server, key)
+fn try_use(node: &NodeHandle, keyspace: &mut Keyspace<'_>, key: &[u8]) -> bool {
+    is_served_here(&node.server, key)
         && keyspace.try_include(key)
-        && !server.ledger.is_locked(slot_of(key))
+        && !node.ledger.is_locked(slot_of(key))
 }
 
 impl Node {
@@ -207,8 +208,8 @@ impl Node {
         {
             return call.reject_request(error);
         }
-        if server.ledger.is_in_use()
-            && let Some(outcome) = locked::postpone(&self.server, call, found, args)
+        if self.node.ledger.is_in_use()
+            && let Some(outcome) = locked::postpone(&self.node, call, found, args)
         {
             return outcome;
         }
@@ -221,7 +222,7 @@ impl Node {
         if let Ok(Some(_)) = attempted {
             cx.signal_keys(found.row, args);
         }
-        finish(&mut cx);
+        finish(&self.node, &mut cx);
         let reply = match attempted {
             Ok(Some(mut reply)) => {
                 let recording = Recording::begin(call, || found.row.has_effects());
@@ -229,7 +230,7 @@ impl Node {
                     out.append(&mut reply);
                     Ok(())
                 });
-                recording.into_iter().for_each(|it| it.end(call));
+                recording.into_iter().for_each(|it| it.end(&self.node, call));
                 return outcome;
             }
             Ok(None) => None,
@@ -261,8 +262,7 @@ impl Node {
         server.home_of(call.session).block(&blocked.client, &blocked.ticket);
         let held = args.payload_len() + Waits::KEY_BYTES * positions.len();
         let waiting = Waiting {
-            store: self.store.clone(),
-            server: self.server.clone(),
+            node: self.node.clone(),
             member: self.member.clone(),
             stats: call.stats.clone(),
             blocked,
@@ -288,7 +288,7 @@ impl Node {
 /// has nothing for it. Like a request that did not block, one for streams reads all that have something, except those
 /// that cannot be used now.
 fn reduce<'r>(
-    server: &Server,
+    node: &NodeHandle,
     blocked: &'r Request,
     written: usize,
     need: &Need,
@@ -304,7 +304,7 @@ fn reduce<'r>(
             _ => entry_after(request.id(number)),
         };
         let key = request.key(number);
-        (number == written || try_use(server, keyspace, key))
+        (number == written || try_use(node, keyspace, key))
             && awaited.is_some_and(|one| one.clients(keyspace, key) > 0)
     };
     if !has_news(&written) {
@@ -316,16 +316,16 @@ fn reduce<'r>(
 
 /// Ends a request while its keys are still locked: serves blocked clients, and sends invalidations.
 #[inline(always)]
-pub(super) fn finish(cx: &mut Context<'_, '_>) {
+pub(super) fn finish(node: &NodeHandle, cx: &mut Context<'_, '_>) {
     cx.keyspace.set_writer(0);
     if !cx.ready.is_empty() {
-        serve(cx);
+        serve(node, cx);
     }
     cx.server.tracking.send_invalidations();
 }
 
 /// Serves the requests that are blocked on ready keys, in order of arrival.
-pub(super) fn serve(cx: &mut Context<'_, '_>) {
+pub(super) fn serve(node: &NodeHandle, cx: &mut Context<'_, '_>) {
     let (server, db) = (cx.server, cx.keyspace.db);
     let mut ready = VecDeque::from(std::mem::take(&mut cx.ready));
     // The following changes are made for other clients.
@@ -362,7 +362,7 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
                     continue;
                 }
             };
-            let Some(reduced) = reduce(server, &waiter, number, position.need(), keyspace) else {
+            let Some(reduced) = reduce(node, &waiter, number, position.need(), keyspace) else {
                 last = Some(position);
                 continue;
             };
@@ -371,14 +371,14 @@ pub(super) fn serve(cx: &mut Context<'_, '_>) {
             let mut keys = found.row.keys.positions(args).map(|at| args.at(at));
             let is_usable = is_served_here(server, &key)
                 && !(is_delegated && server.waiters.is_behind_notices(&position, elements))
-                && keys.all(|other| *other == *key || try_use(server, keyspace, other));
+                && keys.all(|other| *other == *key || try_use(node, keyspace, other));
             let Some(permission) = is_usable.then(|| permission(server, &waiter)).flatten() else {
                 // The requests that compete with it are served after its retry.
                 let holds_up = waiter.ticket.defer() && found.row.has(flag::WRITE);
                 last = Some(if holds_up { position.behind_same_interest() } else { position });
                 continue;
             };
-            let served = waiter.ticket.serve(|| retry(cx, &waiter, args, permission));
+            let served = waiter.ticket.serve(|| retry(node, cx, &waiter, args, permission));
             if served {
                 server.waiters.remove(&position);
             }
@@ -411,8 +411,7 @@ enum Recipient {
 
 /// A blocked request.
 struct Waiting {
-    store: Arc<Store>,
-    server: Arc<Server>,
+    node: NodeHandle,
     member: Option<Member>,
     stats: Arc<WorkerStats>,
     blocked: Arc<Request>,
@@ -491,7 +490,9 @@ impl Waiting {
                 }
             }
             // Its first attempt was counted.
-            Recipient::Coordinator(id) => self.server.waiters.delegated.finish(*id, output.take()),
+            Recipient::Coordinator(id) => {
+                self.node.server.waiters.delegated.finish(*id, output.take())
+            }
         }
     }
 
@@ -505,8 +506,8 @@ impl Waiting {
         // As in Redis, the time between the attempts does not count.
         let ns = self.first_ns + ticket.spent_ns();
         self.stats.executed(*command, 1, ns, error.is_some().into());
-        if self.server.may_be_slow(ns) {
-            self.server.note_slow(ns, *command, request.args(), client);
+        if self.node.server.may_be_slow(ns) {
+            self.node.server.note_slow(ns, *command, request.args(), client);
         }
     }
 
@@ -515,7 +516,7 @@ impl Waiting {
         for (number, position) in self.positions.iter().enumerate() {
             let (key, mut last) = (self.blocked.request.key(number), position.clone());
             while let Some((position, Waiter::Request(next, _))) =
-                self.server.waiters.next(key, Some(&last))
+                self.node.server.waiters.next(key, Some(&last))
                 && !next.ticket.defer()
             {
                 last = position;
@@ -526,26 +527,26 @@ impl Waiting {
     /// Returns whether no transaction has locked a slot of the request, whose shards must be locked. Otherwise it is called
     /// when its turn has come.
     fn is_in_turn(&self) -> bool {
-        let (ledger, Request { ticket, request, .. }) = (&self.server.ledger, &*self.blocked);
+        let (ledger, Request { ticket, request, .. }) = (&self.node.ledger, &*self.blocked);
         if !ledger.is_in_use() {
             return true;
         }
         let stand_in = self.stand_in.get_or_init(|| Client::stand_in(&ticket.bell()));
         let slots = locked::slots_of(command_of(&self.blocked), request.args());
-        let passage = ledger.pass(stand_in, slots, &self.server.config);
+        let passage = ledger.pass(stand_in, slots, &self.node.server.config);
         // Unlike other requests, it outlasts a transaction that takes too long.
         passage.inspect_err(|_| ticket.call()).is_ok_and(|passage| passage != SlotAccess::Locked)
     }
 
     fn end_turn(&self) {
         if let Some(stand_in) = self.stand_in.get() {
-            self.server.ledger.end_turn(stand_in.id);
+            self.node.ledger.end_turn(stand_in.id);
         }
     }
 
     /// Removes the request from the queues of its keys, if it is still there.
     fn leave_queues(&self) {
-        self.positions.iter().for_each(|position| self.server.waiters.remove(position));
+        self.positions.iter().for_each(|position| self.node.server.waiters.remove(position));
     }
 
     /// Locks all keys of the request, and serves it and those that compete with it. If the node does not serve the keys any
@@ -557,8 +558,8 @@ impl Waiting {
             // All requests are called after the change.
             return true;
         }
-        let now = self.server.wall.ms(Timestamp::now());
-        let mut session = Session::new(client.clone(), &self.server);
+        let now = self.node.server.wall.ms(Timestamp::now());
+        let mut session = Session::new(client.clone(), &self.node.server);
         if self.is_internal {
             session.stand_in(true);
         }
@@ -576,21 +577,22 @@ impl Waiting {
             return matches!(self.recipient, Recipient::Client { coordinator: None, .. });
         }
         let keys = found.row.keys.positions(args).map(|at| args.at(at));
-        let mut keyspace = self.store.lock_keys(self.db, now, keys);
+        let mut keyspace = self.node.store.lock_keys(self.db, now, keys);
         if !self.is_in_turn() {
             return true;
         }
         ticket.take_deferral();
-        let mut cx = Context::new(&self.server, &mut session, &mut keyspace);
+        let mut cx = Context::new(&self.node.server, &mut session, &mut keyspace);
         if found.row.has(flag::WRITE) {
             cx.ready.extend(request.numbers().map(|number| request.key(number).to_vec()));
         } else if !is_abandoned(&self.blocked) {
             // A read need not serve the others, who may be thousands.
             let need = self.positions[0].need();
-            let news = |number| reduce(&self.server, &self.blocked, number, need, cx.keyspace);
+            let news = |number| reduce(&self.node, &self.blocked, number, need, cx.keyspace);
             if let Some(reduced) = request.numbers().find_map(news) {
-                if let Some(permission) = permission(&self.server, &self.blocked) {
-                    if ticket.serve(|| retry(&mut cx, &self.blocked, reduced.args(), permission)) {
+                if let Some(permission) = permission(&self.node.server, &self.blocked) {
+                    let (node, args) = (&self.node, reduced.args());
+                    if ticket.serve(|| retry(node, &mut cx, &self.blocked, args, permission)) {
                         self.leave_queues();
                     }
                 } else {
@@ -598,7 +600,7 @@ impl Waiting {
                 }
             }
         }
-        finish(&mut cx);
+        finish(&self.node, &mut cx);
         self.end_turn();
         true
     }

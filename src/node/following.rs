@@ -2,8 +2,7 @@
 //! read. Also makes clients retry whose consumer group is lost.
 
 use crate::command::glob_matches;
-use crate::server::Server;
-use crate::state::{Awaited, Channels, Need, Publication, Tracking, Waiter, Waiters};
+use crate::state::{Awaited, Channels, Need, NodeHandle, Publication, Tracking, Waiter, Waiters};
 use crate::store::Listener;
 use std::sync::Arc;
 
@@ -65,10 +64,8 @@ impl Listener for Notifier {
 }
 
 /// Registers the listener that notifies the clients of a server.
-pub(super) fn register_listener(server: &Server) {
-    if let Some(store) = &server.store {
-        let (channels, tracking) = (server.channels.clone(), server.tracking.clone());
-        let waiters = server.waiters.clone();
-        store.events.set_listener(Notifier { channels, tracking, waiters });
-    }
+pub(super) fn register_listener(node: &NodeHandle) {
+    let (channels, tracking) = (node.server.channels.clone(), node.server.tracking.clone());
+    let waiters = node.server.waiters.clone();
+    node.store.events.set_listener(Notifier { channels, tracking, waiters });
 }

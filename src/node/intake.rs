@@ -3,35 +3,38 @@
 use crate::command::{Action, Found, Runner, flag, lookup, may_write};
 use crate::resp::{Args, Error, parse_int};
 use crate::server::{Call, Outcome};
+use crate::state::NodeState;
 
 const CLOSED: Error =
     Error::new("LOADING an import is under way: writes are refused until it ends");
 
 /// Lets `run` execute a request, or the command within LARDER APPLY, unless it is refused.
 pub(super) fn execute(
+    node: &NodeState,
     call: &mut Call<'_>,
     (found, args): (Found, Args<'_>),
     run: impl FnOnce(&mut Call<'_>, Found, Args<'_>) -> Outcome,
 ) -> Outcome {
     if (found.runner == Runner::Apply || found.action == Action::PutPiece)
-        && let Some(pause) = call.server.store.as_ref().and_then(|it| it.pause_for_dictionary())
+        && let Some(pause) = node.store.pause_for_dictionary()
     {
         call.session.pause(pause);
     }
     let outcome = if found.runner == Runner::Apply {
-        apply(call, args, run)
+        apply(node, call, args, run)
     } else {
-        admit(call, found, args).map(|()| run(call, found, args))
+        admit(node, call, found, args).map(|()| run(call, found, args))
     };
     outcome.unwrap_or_else(|error| call.reject_request(error))
 }
 
 fn apply(
+    node: &NodeState,
     call: &mut Call<'_>,
     args: Args<'_>,
     run: impl FnOnce(&mut Call<'_>, Found, Args<'_>) -> Outcome,
 ) -> Result<Outcome, Error> {
-    let (server, token, command) = (call.server, args.at(3), args.inner(5));
+    let (token, command) = (args.at(3), args.inner(5));
     let time = parse_int(args.at(4)).filter(|&time| time > 0).ok_or(Error::NOT_INTEGER)?;
     let found = lookup(command)?;
     let is_plain = found.row.run.runs.is_none();
@@ -39,22 +42,24 @@ fn apply(
     if !(is_plain && has_key && call.session.user.may_run(found.id)) {
         return Err(Error::new("ERR an import cannot apply this command"));
     }
-    server.intake.renew(token, |importer| importer.running += 1)?;
+    node.intake.renew(token, |importer| importer.running += 1)?;
     call.now = call.now.min(time as u64);
     // As in a transaction, a command that could block does not.
     call.session.in_exec = found.row.run.wait.is_some();
     let outcome = run(call, found, command);
     call.session.in_exec = false;
-    server
-        .intake
-        .renew(token, |importer| importer.running = importer.running.saturating_sub(1))
-        .ok();
+    node.intake.renew(token, |importer| importer.running = importer.running.saturating_sub(1)).ok();
     Ok(outcome)
 }
 
 /// Refuses a write of another client. A read gets the time of the import, so that it removes no key as expired.
-pub(super) fn admit(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Result<(), Error> {
-    let state = call.server.intake.peek(|importer| (importer.time, importer.is_flushing));
+pub(super) fn admit(
+    node: &NodeState,
+    call: &mut Call<'_>,
+    found: Found,
+    args: Args<'_>,
+) -> Result<(), Error> {
+    let state = node.intake.peek(|importer| (importer.time, importer.is_flushing));
     // Keys of moving slots are still copied.
     let Some((time, is_flushing)) = state.filter(|_| !call.session.is_import()) else {
         return Ok(());

@@ -68,7 +68,7 @@ fn is_single(found: Found) -> bool {
 fn at<'c>(node: &'c LocalNode, call: &'c mut Call<'_>) -> Call<'c> {
     let Call { replies, now, started, .. } = *call;
     Call {
-        server: &node.server,
+        server: &node.handle.server,
         session: call.session,
         replies,
         now,
@@ -85,12 +85,12 @@ impl Local {
 
     #[inline(always)]
     fn executor(&self, index: usize) -> &Executor {
-        let new = |LocalNode { server, .. }: &LocalNode| {
-            let node = Node::bare(server.store.clone()?, server, self.worker);
+        let new = |local: &LocalNode| {
+            let node = Node::bare(local.handle.clone(), self.worker);
             let node = Node { coordinator: Some(self.coordinator.clone()), ..node };
-            Some(Executor { node, libraries: Cell::new(0) })
+            Executor { node, libraries: Cell::new(0) }
         };
-        &self.executors.get_or_init(|| self.nodes.all().iter().filter_map(new).collect())[index]
+        &self.executors.get_or_init(|| self.nodes.all().iter().map(new).collect())[index]
     }
 
     #[inline(always)]
@@ -117,13 +117,13 @@ impl Local {
     /// has been told on its own port to delay or show what arrives there.
     #[inline(always)]
     fn needs_link(&self, call: &Call<'_>, index: usize) -> bool {
-        let (node, session) = (&*self.executor(index).node.server, &*call.session);
+        let (Node { node, .. }, session) = (&self.executor(index).node, &*call.session);
         call.pending.is_some()
             || session.in_flight.needs_links || session.is_internal()
             || session.client.is_inner()
             || node.intake.is_on()
-            || node.pause.is_known()
-            || !node.monitors.is_empty()
+            || node.server.pause.is_known()
+            || !node.server.monitors.is_empty()
 // A write at another node must wait until this one is confirmed, which only a reply from a link tells.
 || node.replication.is_holding() && call.server.atomicity() == Atomicity::Strict && self.coordinator.router().sole().is_none()
     }
@@ -131,7 +131,7 @@ impl Local {
     /// Returns whether a node has the code that a request runs, if it runs any. The coordinator finds unknown scripts.
     #[inline]
     fn has_code(&self, call: &Call<'_>, index: usize, found: Found, args: Args<'_>) -> bool {
-        let (Executor { node, libraries }, own) =
+        let (Executor { node: Node { node, .. }, libraries }, own) =
             (self.executor(index), &call.server.scripts.libraries);
         match found.row.run.runs {
             Some(Runs::Digest(_)) => return knows_script(&node.server, args.at(1)),
@@ -159,7 +159,7 @@ impl Local {
         let (held, call) = (self.enter(held, index), &mut at(local, call));
 
         call.session.caching.iter().for_each(|caching| caching.follower.note_request());
-        let was_protected = call.server.replication.is_protected();
+        let was_protected = local.handle.replication.is_protected();
         let sampled = local.stats.is_sample_due().then(Timestamp::now);
         let outcome = execute(node, held, call);
         if let Some(start) = sampled {
@@ -181,7 +181,7 @@ impl Local {
             Outcome::Wait => return outcome,
         };
         // If holding begins later, its first round has all that this reply reveals.
-        if more != 0 || was_protected || call.server.replication.is_holding() {
+        if more != 0 || was_protected || local.handle.replication.is_holding() {
             let bits = more | local.exposure(found, || args, hash, was_protected);
             call.session.exposure.bits |= bits;
             call.session.exposure.nodes |= if bits != 0 { local.bit } else { 0 };
@@ -198,14 +198,15 @@ impl Local {
         (found, args, hash): (Found, Args<'_>, u64),
     ) -> Option<Outcome> {
         let (node, row) = (&self.executor(index).node, found.row);
+        let waiters = || &self.nodes.all()[index].handle.server.waiters;
         // A later reply gets its holds when it is ready. Behind others, that could be long after a failover.
         if (row.run.wait.is_some() || row.run.walk.is_some()) && call.replies.borrow().waiting() > 0
         {
             return Some(Outcome::Wait);
         }
-        if row.run.wait.is_some() && !node.server.waiters.is_empty() {
+        if row.run.wait.is_some() && !waiters().is_empty() {
             // It would overtake the clients that wait for a notification, which only the coordinator prevents.
-            if row.keys.positions(args).any(|at| node.server.waiters.has_notices(args.at(at))) {
+            if row.keys.positions(args).any(|at| waiters().has_notices(args.at(at))) {
                 return None;
             }
         }

@@ -17,7 +17,8 @@ use crate::cluster::failover::records::REPLY_BYTES_MAX;
 use crate::cluster::{Fence, now_ms, slot_of};
 use crate::command::{Action, NO_PARTS, flag, lookup};
 use crate::resp::{Args, Error, Output, Proto, Reply};
-use crate::server::{Call, Outcome, Server, Session, sleep};
+use crate::server::{Call, Outcome, Session, sleep};
+use crate::state::NodeHandle;
 use crate::state::colocation;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb, number};
 use crate::state::transactions::ledger::{ABORTED, Claim, Slots, Step};
@@ -33,7 +34,7 @@ const REVIEW: Duration = Duration::from_millis(10);
 impl Node {
     /// Makes this worker end the branches that their coordinators leave behind.
     pub(super) fn begin_reviews(&self) {
-        spawn_local(review(self.server.clone(), self.store.clone()));
+        spawn_local(review(self.node.clone()));
     }
 
     /// Executes LARDER TXN. No shard may be locked.
@@ -47,7 +48,7 @@ impl Node {
         call.session.in_exec = true;
         let done = number(args.at(2)).and_then(|id| {
             let done = self.follow(call, id, args.inner(3), &mut reply);
-            done.inspect_err(|_| call.server.ledger.seal(id))
+            done.inspect_err(|_| self.node.ledger.seal(id))
         });
         call.session.in_exec = false;
         if let Err(error) = done {
@@ -66,7 +67,7 @@ impl Node {
         args: Args<'_>,
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
-        let (server, ledger) = (call.server, &call.server.ledger);
+        let (server, node, ledger) = (call.server, &self.node, &self.node.ledger);
         let cluster = server.member().ok_or(NO_PARTS)?;
         let fence = cluster.fences.as_ref().ok_or(NO_PARTS)?.current();
         let (verb, command_at) = Verb::parse(args)?;
@@ -88,36 +89,29 @@ impl Node {
             Verb::Time { unix_ms, elapsed_ms } => {
                 ledger.set_time(id, (unix_ms, elapsed_ms), call.now)
             }
-            Verb::Register => recording::register(call, id)?,
+            Verb::Register => recording::register(node, call, id)?,
             Verb::Confirm { number } => {
-                server
-                    .completions
-                    .confirm(call.session.client.recorder.get().ok_or(NO_PARTS)?, number);
+                let recorder = call.session.client.recorder.get().ok_or(NO_PARTS)?;
+                node.completions.confirm(recorder, number);
             }
-            Verb::Report => return recording::report(server, id, reply),
-            Verb::Outcome => return recording::outcome(server, id, reply),
+            Verb::Report => return recording::report(node, id, reply),
+            Verb::Outcome => return recording::outcome(node, id, reply),
             Verb::End => {
                 ledger.end(id);
-                server.waiters.delegated.forget(&server.replication, id);
+                server.waiters.delegated.forget(&node.replication, id);
             }
             Verb::Seal => ledger.seal(id),
             Verb::Commit { bytes_max } => {
                 let due = ledger.commit(id)?;
                 let writes = due.work.writes > 0;
-                apply::apply(
-                    (server, &self.store, call.stats),
-                    call.session,
-                    due,
-                    bytes_max as usize,
-                    reply,
-                );
+                apply::apply(node, call.stats, call.session, due, bytes_max as usize, reply);
                 if ledger.has_others(id) {
                     // After this reply, they forget the outcome.
-                    server.reply_durably(call.session);
+                    node.reply_durably(call.session);
                 }
                 if writes {
                     // The standby was lost after the promise to commit, so this must not count as confirmed.
-                    server.check_writable()?;
+                    node.check_writable(&server.config)?;
                 }
                 // The slots may have another owner, so what was read may be stale.
                 return if cluster.has_lease() { Ok(()) } else { Err(NO_LEASE) };
@@ -167,18 +161,18 @@ impl Node {
                 ledger.work(id, |work| {
                     work.keeps_outcome = keeps_outcome;
                     match needs_room || work.receives_value {
-                        true => apply::make_room(server, &self.store, work, call.now),
+                        true => apply::make_room(node, work, call.now),
                         false => Ok(()),
                     }
                 })?;
                 if keeps_outcome {
                     let outcomes = &server.waiters.delegated;
                     outcomes.add(id, call.session.client.clone(), Arc::default());
-                    outcomes.note(&server.replication, id, bytes::Bytes::new());
+                    outcomes.note(&node.replication, id, bytes::Bytes::new());
                 }
                 ledger.prepare(id, Commit::prepare(epoch, others))?;
                 if ledger.has_others(id) {
-                    server.reply_durably(call.session);
+                    node.reply_durably(call.session);
                 }
             }
         }
@@ -197,7 +191,7 @@ impl Node {
     ) -> Result<(), Error> {
         let (server, ClientMode { db, proto, is_quiet }, found) =
             (call.server, mode, lookup(command)?);
-        let row = found.row;
+        let (node, row) = (&self.node, found.row);
         if row.has(flag::NO_MULTI) || row.run.runs.is_some() {
             return Err(Error::SYNTAX);
         }
@@ -206,13 +200,13 @@ impl Node {
             return Err(ABORTED);
         }
         if row.has(flag::WRITE) {
-            server.check_writable()?;
+            node.check_writable(&server.config)?;
         }
-        let is_importing = server.intake.is_on();
+        let is_importing = node.intake.is_on();
         if is_importing {
-            intake::admit(call, found, command)?;
+            intake::admit(node, call, found, command)?;
         }
-        server.ledger.work(id, |work| {
+        node.ledger.work(id, |work| {
             work.bytes += command.payload_len() + size_of::<Step>();
             work.receives_value |= found.action == Action::PutValue;
             work.steps.push(Step {
@@ -229,7 +223,7 @@ impl Node {
             work.writes += usize::from(row.has(flag::WRITE));
             if is_importing || (work.now.is_none() && !is_queued) {
                 work.now = Some(call.now.min(work.now.unwrap_or(u64::MAX)));
-                server.ledger.hold_expiry(id, work.now);
+                node.ledger.hold_expiry(id, work.now);
             }
             if is_queued {
                 reply.ok();
@@ -244,29 +238,24 @@ impl Node {
     }
 }
 
-async fn review(server: Arc<Server>, store: Arc<Store>) {
+async fn review(node: NodeHandle) {
+    let server = &*node.server;
     loop {
-        if server.ledger.is_empty() {
-            server.ledger.begun.notified().await;
+        if node.ledger.is_empty() {
+            node.ledger.begun.notified().await;
         }
         sleep(REVIEW).await;
         if server.member().is_some_and(|cluster| !cluster.has_lease()) {
             // A waiting transaction keeps its locks at other nodes, and this node would refuse its next step anyway.
-            server.ledger.abort_waiting();
+            node.ledger.abort_waiting();
         }
-        for due in server.ledger.review(&server.config) {
-            let mut session = Session::new(due.client.clone(), &server);
+        for due in node.ledger.review(&server.config) {
+            let mut session = Session::new(due.client.clone(), server);
             session.stand_in(true);
             session.in_exec = true;
             let mut unread = Output::default();
             let reply = &mut Reply::new(&mut unread, Proto::Resp2);
-            apply::apply(
-                (&server, &store, server.stats.worker(0)),
-                &mut session,
-                due,
-                REPLY_BYTES_MAX,
-                reply,
-            );
+            apply::apply(&node, server.stats.worker(0), &mut session, due, REPLY_BYTES_MAX, reply);
         }
     }
 }

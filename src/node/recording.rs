@@ -5,7 +5,7 @@ use crate::cluster::now_ms;
 use crate::command::NO_PARTS;
 use crate::resp::{Error, Reply};
 use crate::server::{Call, Server};
-use crate::state::{AWAITS_LEASE, Trial};
+use crate::state::{AWAITS_LEASE, NodeHandle, Trial};
 use crate::task::spawn_local;
 
 /// The coordinator asks again, here or at the standby.
@@ -26,23 +26,23 @@ impl Recording {
 
     /// Records what was replied since. A shard must have been locked all along, or a round could end in between.
     #[inline(never)]
-    pub(super) fn end(self, call: &Call<'_>) {
+    pub(super) fn end(self, node: &NodeHandle, call: &Call<'_>) {
         let Some(recorder) = call.session.client.recorder.get() else { return };
         let mut replies = call.replies.borrow_mut();
         let out = replies.writer();
         let bytes = out.len() - self.start;
         // Messages for other nodes would die with this one, so their script must not pass for complete.
         let is_kept = bytes <= REPLY_BYTES_MAX && call.session.publications.is_none();
-        call.server.completions.add(recorder, &out.end(if is_kept { bytes } else { 0 }));
+        node.completions.add(recorder, &out.end(if is_kept { bytes } else { 0 }));
     }
 }
 
 /// Executes REGISTER.
-pub(super) fn register(call: &mut Call<'_>, id: u64) -> Result<(), Error> {
+pub(super) fn register(node: &NodeHandle, call: &mut Call<'_>, id: u64) -> Result<(), Error> {
     let session = &mut *call.session;
-    call.server.completions.register(id, &session.client, session.gate().ok_or(NO_PARTS)?)?;
+    node.completions.register(id, &session.client, session.gate().ok_or(NO_PARTS)?)?;
     // This asks for a round, so that the standby knows the link even if nothing is written.
-    spawn_local(call.server.replication.flush());
+    spawn_local(node.replication.flush());
     // A script that is sent again may follow one that the previous connection has returned.
     session.trial = Trial::Returned;
     Ok(())
@@ -61,10 +61,13 @@ fn as_owner<T>(server: &Server, ask: impl FnOnce() -> Result<T, Error>) -> Resul
 }
 
 /// Executes REPORT.
-pub(super) fn report(server: &Server, id: u64, reply: &mut Reply<'_>) -> Result<(), Error> {
-    match as_owner(server, || server.completions.report(id))? {
+pub(super) fn report(node: &NodeHandle, id: u64, reply: &mut Reply<'_>) -> Result<(), Error> {
+    let server = &*node.server;
+    match as_owner(server, || node.completions.report(id))? {
         None => reply.int(0),
-        Some(records) if server.check_writable().is_ok() => reply.bulk(records.encoded()),
+        Some(records) if node.check_writable(&server.config).is_ok() => {
+            reply.bulk(records.encoded())
+        }
         // The link may have been closed because the log, or a required standby, lacks these writes.
         Some(records) => reply.bulk(records.without_replies().encoded()),
     }
@@ -72,15 +75,15 @@ pub(super) fn report(server: &Server, id: u64, reply: &mut Reply<'_>) -> Result<
 }
 
 /// Executes OUTCOME.
-pub(super) fn outcome(server: &Server, id: u64, reply: &mut Reply<'_>) -> Result<(), Error> {
-    let outcome = as_owner(server, || {
-        server.ledger.seal(id);
-        if server.ledger.is_undecided(id) {
+pub(super) fn outcome(node: &NodeHandle, id: u64, reply: &mut Reply<'_>) -> Result<(), Error> {
+    let outcome = as_owner(&node.server, || {
+        node.ledger.seal(id);
+        if node.ledger.is_undecided(id) {
             return Err(Error::new("TRYAGAIN the transaction is not decided yet"));
         }
-        Ok(server.waiters.delegated.noted(id))
+        Ok(node.server.waiters.delegated.noted(id))
     })?;
-    match outcome.filter(|it| it.is_empty() || server.check_writable().is_ok()) {
+    match outcome.filter(|it| it.is_empty() || node.check_writable(&node.server.config).is_ok()) {
         Some(outcome) => reply.bulk(&outcome),
         None => reply.int(0),
     }

@@ -6,8 +6,9 @@ use crate::cluster::now_ms;
 use crate::command::{self, Found};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::search::{self, Allowance, Question, Scope};
-use crate::server::{Call, Outcome, Server};
+use crate::server::{Call, Outcome};
 use crate::slot::Rules;
+use crate::state::NodeHandle;
 use crate::task::{spawn_blocking, spawn_local};
 use bytes::Bytes;
 use std::rc::Rc;
@@ -24,24 +25,24 @@ impl Node {
         if self.store.request_each(0, call.now).is_err() {
             return call.reject_request(call.server.scripts.running.busy());
         }
-        let (server, stats, client) =
-            (self.server.clone(), call.stats.clone(), call.session.client.clone());
+        let (node, stats, client) =
+            (self.node.clone(), call.stats.clone(), call.session.client.clone());
         let place = call.replies.borrow_mut().reserve(args.payload_len(), false);
         let (replies, args, arrived) =
             (Rc::downgrade(call.replies), args.to_owned(), Instant::now());
         client.connection_state.note_work(true);
         spawn_local(async move {
-            let _turn = server.search.scans.acquire().await;
+            let _turn = node.server.search.scans.acquire().await;
             if replies.strong_count() == 0 {
                 return;
             }
-            let (node, began) = (server.clone(), Instant::now());
-            let scan = spawn_blocking(move || (answer(&node, args.args(), arrived), args));
+            let (own, began) = (node.clone(), Instant::now());
+            let scan = spawn_blocking(move || (answer(&own, args.args(), arrived), args));
             let Ok((result, args)) = scan.await else { return client.kill() };
             let (ns, request) = (began.elapsed().as_nanos() as u64, args.args().inner(REQUEST));
             let command = command::lookup(request).unwrap_or(found).id;
             stats.executed(command, 1, ns, result.is_err().into());
-            server.note_slow(ns, command, request, &client);
+            node.server.note_slow(ns, command, request, &client);
             client.connection_state.note_work(false);
             let mut output = Output::default();
             let mut reply = Reply::new(&mut output, client.proto());
@@ -58,7 +59,8 @@ impl Node {
 }
 
 /// Returns the encoded answer, if this node has served the same keys from before the scan until after it.
-fn answer(server: &Server, args: Args<'_>, arrived: Instant) -> Result<Bytes, Error> {
+fn answer(node: &NodeHandle, args: Args<'_>, arrived: Instant) -> Result<Bytes, Error> {
+    let server = &*node.server;
     let (question, request) = (search::decode::<Question>(args.at(2))?, args.inner(REQUEST));
     let command = command::find(question.command.as_bytes()).ok_or(Error::SYNTAX)?.id;
     let user = question.user.map(|rules| server.users.carried(rules.as_bytes())).transpose()?;
@@ -73,8 +75,8 @@ fn answer(server: &Server, args: Args<'_>, arrived: Instant) -> Result<Bytes, Er
     let deadline = arrived + Duration::from_millis(question.timeout_ms.into());
     let allowance = Allowance { deadline, bytes: question.bytes_max };
     // Waiting for all locks, as a flush does, would make later transactions wait too.
-    let prepared = server.ledger.prepared();
-    while !prepared.is_empty() && !prepared.is_disjoint(&server.ledger.prepared()) {
+    let prepared = node.ledger.prepared();
+    while !prepared.is_empty() && !prepared.is_disjoint(&node.ledger.prepared()) {
         allowance.check_time()?;
         std::thread::sleep(POLL);
     }

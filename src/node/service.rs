@@ -7,7 +7,7 @@ use crate::command::{Action, Context, Found, Group, Lock, Runner, flag, queued, 
 use crate::resp::{Args, Error, ErrorCode, Reply};
 use crate::server::replicas;
 use crate::server::{BATCH_MAX, Call, Outcome, Queue, Service, Usage};
-use crate::state::Trial;
+use crate::state::{NodeHandle, Trial};
 use crate::stats::Event;
 use crate::store::{Keyspace, LockSet, Policy};
 
@@ -93,7 +93,7 @@ impl Service for Node {
         args: &Args<'_>,
         route_key: u64,
     ) -> Outcome {
-        if call.server.intake.is_on() {
+        if self.node.intake.is_on() {
             return self.execute_during_import(held, call, found, args);
         }
         self.execute_admitted(held, call, found, args, route_key)
@@ -115,19 +115,19 @@ impl Service for Node {
             }
             return call.reject_request(error);
         }
-        if call.server.intake.is_on()
-            && let Err(error) =
-                queued(&queue).try_for_each(|(found, args)| intake::admit(call, found, args))
+        if self.node.intake.is_on()
+            && let Err(error) = queued(&queue)
+                .try_for_each(|(found, args)| intake::admit(&self.node, call, found, args))
         {
             return call.reject_request(error.aborting_exec());
         }
-        if let Err(error) = call.server.check_writable()
+        if let Err(error) = self.node.check_writable(&call.server.config)
             && queued(&queue).any(|(found, _)| found.row.has(flag::WRITE))
         {
             return call.reject_request(error.aborting_exec());
         }
         held.release();
-        transaction::execute((&self.server, &self.store), call, queue)
+        transaction::execute(&self.node, call, queue)
     }
 
     fn admit<'a>(
@@ -145,7 +145,7 @@ impl Service for Node {
             member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
         }
         if found.row.has(flag::WRITE) && !call.session.is_coordinator() {
-            self.server.check_writable()?;
+            self.node.check_writable(&self.node.server.config)?;
         }
         if !found.row.has(flag::DENYOOM) {
             return Ok(());
@@ -168,9 +168,9 @@ impl Service for Node {
 impl Node {
     #[cold]
     fn wait_for_standby(&self, call: &Call<'_>, request: (Found, Args<'_>)) -> Option<Outcome> {
-        let server = self.server.clone();
+        let node = self.node.clone();
         call.wait_for_replicas(request, move |is_for_disks| {
-            replicas::count_at_member(server.clone(), is_for_disks)
+            replicas::count_at_member(node.clone(), is_for_disks)
         })
     }
 
@@ -183,7 +183,7 @@ impl Node {
         found: Found,
         args: &Args<'_>,
     ) -> Outcome {
-        intake::execute(call, (found, *args), |call, found, args| {
+        intake::execute(&self.node, call, (found, *args), |call, found, args| {
             // The importer runs XCLAIM at its time of delivery, when the TTL of the stream may have just run out.
             if found.action == Action::Claim {
                 held.keyspace.release();
@@ -255,9 +255,9 @@ impl Node {
         args: &Args<'_>,
         route_key: u64,
     ) -> Outcome {
-        let (server, now) = (call.server, call.now);
+        let (server, node, now) = (call.server, &self.node, call.now);
         if (found.row.run.walk.is_some() || found.row.run.wait.is_some())
-            && let Err(error) = check_write(call, found)
+            && let Err(error) = check_write(node, call, found)
         {
             return call.reject_request(error);
         }
@@ -267,11 +267,11 @@ impl Node {
             // A walk takes many rounds, so its first record says only that it has begun.
             Recording::begin(call, || found.row.has_effects())
                 .into_iter()
-                .for_each(|it| it.end(call));
+                .for_each(|it| it.end(node, call));
             let recording = Recording::begin(call, || found.row.has_effects());
             let outcome = self.walk(call, found, *args, start);
             if let (Some(recording), Outcome::Done { .. }) = (recording, outcome) {
-                recording.end(call);
+                recording.end(node, call);
             }
             return outcome;
         }
@@ -285,7 +285,7 @@ impl Node {
             Err(error) => return call.reject_request(error),
         };
         let outcome = 'done: {
-            if let Err(error) = check_write(call, found) {
+            if let Err(error) = check_write(node, call, found) {
                 break 'done call.reject_request(error);
             }
             if found.row.has(flag::DENYOOM)
@@ -297,8 +297,8 @@ impl Node {
                 break 'done Outcome::Refused;
             }
             // Last, since the shards must stay locked from here on.
-            if server.ledger.is_in_use()
-                && let Some(outcome) = locked::postpone(&self.server, call, found, *args)
+            if node.ledger.is_in_use()
+                && let Some(outcome) = locked::postpone(node, call, found, *args)
             {
                 break 'done outcome;
             }
@@ -307,12 +307,12 @@ impl Node {
             {
                 break 'done call.reject_request(server.scripts.running.busy());
             }
-            let outcome = run(call, keyspace, found, *args);
+            let outcome = run(node, call, keyspace, found, *args);
             if let Some(recording) = recording
                 && outcome != Outcome::Wait
                 && !is_returned(call, found)
             {
-                recording.end(call);
+                recording.end(node, call);
             }
             outcome
         };
@@ -331,11 +331,11 @@ fn is_returned(call: &Call<'_>, found: Found) -> bool {
 
 /// Refuses a write that the node could not keep.
 #[inline(always)]
-fn check_write(call: &Call<'_>, found: Found) -> Result<(), Error> {
+fn check_write(node: &NodeHandle, call: &Call<'_>, found: Found) -> Result<(), Error> {
     if !found.row.has(flag::WRITE) {
         return Ok(());
     }
-    match call.server.check_writable() {
+    match node.check_writable(&call.server.config) {
         Err(error) if !call.session.is_import() || error.kind() == ErrorCode::Misconf => Err(error),
         _ => Ok(()),
     }
@@ -343,13 +343,19 @@ fn check_write(call: &Call<'_>, found: Found) -> Result<(), Error> {
 
 /// Runs a request, and replies if it fails.
 #[inline(always)]
-fn run(call: &mut Call<'_>, keyspace: &mut Keyspace<'_>, found: Found, args: Args<'_>) -> Outcome {
+fn run(
+    node: &NodeHandle,
+    call: &mut Call<'_>,
+    keyspace: &mut Keyspace<'_>,
+    found: Found,
+    args: Args<'_>,
+) -> Outcome {
     let (server, session) = (call.server, &mut *call.session);
     let mut replies = call.replies.borrow_mut();
     let reply = &mut Reply::new(replies.writer(), session.proto());
     let mut cx = Context::new(server, session, keyspace);
     let result = cx.execute(found, args, reply);
-    blocking::finish(&mut cx);
+    blocking::finish(node, &mut cx);
     drop(replies);
     let Err(error) = result else { return Outcome::Done { failed: false } };
     if std::mem::take(&mut call.session.repeats_script) {

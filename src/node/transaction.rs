@@ -10,13 +10,12 @@ use crate::command::{
 use crate::resp::{Args, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Server};
 use crate::spec::{Group, Spec};
-use crate::state::Watching;
 use crate::state::transactions::ledger::Slots;
+use crate::state::{NodeHandle, Watching};
 use crate::stats::{Event, Timestamp, WorkerStats};
-use crate::store::{self, Keyspace, Store};
+use crate::store::{self, Keyspace};
 use smallvec::SmallVec;
 use std::collections::HashMap;
-use std::sync::Arc;
 
 /// The error for the rest of a transaction whose reply has become too large.
 const NOT_EXECUTED: Error = Error::new(
@@ -24,11 +23,8 @@ const NOT_EXECUTED: Error = Error::new(
 );
 
 /// Locks the keys of a transaction and executes it, unless a watched key has changed. No shard may be locked yet.
-pub(super) fn execute(
-    (server, store): (&Arc<Server>, &Store),
-    call: &mut Call<'_>,
-    owned: Queue,
-) -> Outcome {
+pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, owned: Queue) -> Outcome {
+    let (server, store) = (&*node.server, &*node.store);
     let (queue, now, stats) = (&owned, call.now, call.stats);
     let db = call.session.db();
     let watching = call.session.watching.take();
@@ -52,8 +48,8 @@ pub(super) fn execute(
     let Ok(mut keyspace) = locked else {
         return call.reject_request(server.scripts.running.busy().aborting_exec());
     };
-    if server.ledger.is_in_use() {
-        match locked::must_wait(server, call, slots_of(queue, watching.as_deref())) {
+    if node.ledger.is_in_use() {
+        match locked::must_wait(node, call, slots_of(queue, watching.as_deref())) {
             Ok(false) => {}
             Ok(true) => {
                 (call.session.queue, call.session.watching) = (Some(Box::new(owned)), watching);
@@ -93,12 +89,12 @@ pub(super) fn execute(
         let mut cx = Context::new(server, session, &mut keyspace);
         execute_each(&mut cx, queue, stats, reply);
         // Blocked clients get their elements before those can be evicted.
-        blocking::serve(&mut cx);
+        blocking::serve(node, &mut cx);
         server.timed(Event::EvictionCycle, || cx.keyspace.resume_eviction());
-        blocking::finish(&mut cx);
+        blocking::finish(node, &mut cx);
         Ok(())
     });
-    recording.into_iter().for_each(|it| it.end(call));
+    recording.into_iter().for_each(|it| it.end(node, call));
     outcome
 }
 

@@ -5,8 +5,9 @@ use super::{Node, locked};
 use crate::command::{Context, Found, Start, Walk, flag};
 use crate::resp::{Args, ArgsBuf, Output, Proto, Reply};
 use crate::server::{Call, Client, LeaseGate, Outcome, Replies, Server};
+use crate::state::NodeHandle;
 use crate::stats::{Timestamp, WorkerStats};
-use crate::store::{Keyspace, Store};
+use crate::store::Keyspace;
 use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -19,17 +20,17 @@ use tokio::sync::Semaphore;
 const SLICE: Duration = Duration::from_micros(300);
 
 /// Keeps transactions across nodes out during a flush: their commits would bring back the keys that they have read.
-struct Bar(Arc<Server>);
+struct Bar(NodeHandle);
 
 impl Bar {
-    fn new(server: Arc<Server>) -> Self {
-        server.ledger.bar();
-        Bar(server)
+    fn new(node: NodeHandle) -> Self {
+        node.ledger.bar();
+        Bar(node)
     }
 
     /// Returns false once the keys are gone, and only their memory is still being freed.
     fn is_needed(&self) -> bool {
-        self.0.member().is_some_and(|cluster| cluster.stop.flushes.load(SeqCst) > 0)
+        self.0.server.member().is_some_and(|cluster| cluster.stop.flushes.load(SeqCst) > 0)
     }
 }
 
@@ -48,9 +49,9 @@ impl Node {
         args: Args<'_>,
         start: Start,
     ) -> Outcome {
-        let bar = found.row.has(flag::WRITE).then(|| Bar::new(self.server.clone()));
-        if call.server.ledger.is_in_use()
-            && let Some(outcome) = locked::postpone(&self.server, call, found, args)
+        let bar = found.row.has(flag::WRITE).then(|| Bar::new(self.node.clone()));
+        if self.node.ledger.is_in_use()
+            && let Some(outcome) = locked::postpone(&self.node, call, found, args)
         {
             return outcome;
         }
@@ -73,8 +74,7 @@ impl Node {
         let under_way = RunningWalk {
             walk,
             bar,
-            store: self.store.clone(),
-            server: self.server.clone(),
+            node: self.node.clone(),
             stats: call.stats.clone(),
             client: call.session.client.clone(),
             gate: call.session.gate(),
@@ -117,8 +117,7 @@ fn slice(walk: &mut dyn Walk, keyspace: &mut Keyspace<'_>, begin: Timestamp) -> 
 struct RunningWalk {
     walk: Box<dyn Walk>,
     bar: Option<Bar>,
-    store: Arc<Store>,
-    server: Arc<Server>,
+    node: NodeHandle,
     stats: Arc<WorkerStats>,
     client: Arc<Client>,
     /// Set if the command came over a link of a coordinator, which may give it up meanwhile.
@@ -148,8 +147,8 @@ impl RunningWalk {
                 return self.client.kill();
             }
             let begin = Timestamp::now();
-            let now = self.server.wall.ms(begin);
-            let mut keyspace = self.store.lock_none(self.db, now);
+            let now = self.node.server.wall.ms(begin);
+            let mut keyspace = self.node.store.lock_none(self.db, now);
             let done = slice(&mut *self.walk, &mut keyspace, begin);
             drop(keyspace);
             if let Some(gate) = &self.gate {
@@ -157,7 +156,7 @@ impl RunningWalk {
             }
             self.ns += begin.elapsed().as_nanos() as u64;
             if done {
-                note_flush(&self.server, self.found);
+                note_flush(&self.node.server, self.found);
                 return self.reply();
             }
         }
@@ -169,7 +168,7 @@ impl RunningWalk {
         self.walk.reply(&mut Reply::new(&mut output, self.proto));
         let args = self.args.args();
         self.stats.executed(self.found.id, 1, self.ns, 0);
-        self.server.note_slow(self.ns, self.found.id, args, &self.client);
+        self.node.server.note_slow(self.ns, self.found.id, args, &self.client);
         if let Some(replies) = self.replies.upgrade() {
             replies.borrow_mut().fill_from(self.place, &mut output);
         }

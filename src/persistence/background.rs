@@ -7,9 +7,8 @@ use super::save::{Content, NO_KEYS, save};
 use crate::config::file::{FILE, manual_snapshot};
 use crate::filesystem::{deferred, reserve};
 use crate::slot::SlotSet;
-use crate::state::{Saved, Server};
+use crate::state::{NodeHandle, Saved, Server};
 use anyhow::{Context, Result, ensure};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -19,58 +18,60 @@ const TICK: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(5);
 
 /// Starts the thread. Nobody joins it, as a frozen disk must not hold up SHUTDOWN NOSAVE.
-pub(super) fn start(server: Arc<Server>) -> Result<()> {
+pub(super) fn start(node: NodeHandle) -> Result<()> {
     let thread = std::thread::Builder::new().name("snapshots".to_owned());
-    thread.spawn(move || run(&server)).map(drop).context("cannot start the thread for snapshots")
+    thread.spawn(move || run(&node)).map(drop).context("cannot start the thread for snapshots")
 }
 
-fn run(server: &Server) {
+fn run(node: &NodeHandle) {
     let (mut saved_at, mut retry_at) = (Instant::now(), Instant::now());
     let mut known = Known::default();
     // It outlasts the workers, so that a SAVE during the stop is answered.
     loop {
         reserve::refill();
         FILE.get().inspect(|file| file.look_for_redis_dump());
-        known.remove_superseded(server);
-        let is_due = || Instant::now() >= retry_at && is_due(server, saved_at.elapsed());
-        if !server.saves.await_request(TICK) && !is_due() {
+        known.remove_superseded(node);
+        let is_due = || Instant::now() >= retry_at && is_due(node, saved_at.elapsed());
+        if !node.saves.await_request(TICK) && !is_due() {
             continue;
         }
-        server.saves.begin();
-        let result = save_latest(server).map_err(|error| format!("{error:#}"));
+        node.saves.begin();
+        let result = save_latest(node).map_err(|error| format!("{error:#}"));
         match &result {
             Ok(_) => saved_at = Instant::now(),
-            Err(_) if is_suspended(server) => {}
+            Err(_) if is_suspended(node) => {}
             Err(reason) => {
                 tracing::error!("{reason}; the previous snapshot stays");
                 retry_at = Instant::now() + RETRY;
             }
         }
-        server.saves.end(&result);
+        node.saves.end(&result);
     }
 }
 
-fn is_suspended(server: &Server) -> bool {
-    server.is_stopping() || server.saves.is_suspended.load(Relaxed) || deferred::is_active()
+fn is_suspended(node: &NodeHandle) -> bool {
+    node.server.is_stopping() || node.saves.is_suspended.load(Relaxed) || deferred::is_active()
 }
 
 /// Returns whether a rule asks for a save, this long after the last one.
-fn is_due(server: &Server, elapsed: Duration) -> bool {
-    let Some(store) = server.store.as_ref().filter(|_| !is_suspended(server)) else { return false };
-    let rules = server.save_rules();
+fn is_due(node: &NodeHandle, elapsed: Duration) -> bool {
+    if is_suspended(node) {
+        return false;
+    }
+    let rules = node.server.save_rules();
     let numbers: Vec<u64> = rules.split(' ').filter_map(|word| word.parse().ok()).collect();
     let ripe = numbers.as_chunks().0.iter().filter(|[seconds, _]| elapsed.as_secs() >= *seconds);
     let least = ripe.map(|[_, changes]| *changes).min();
-    let has_new_slots = server.saves.is_outdated.load(Relaxed) && server.replication.has_tenures();
+    let has_new_slots = node.saves.is_outdated.load(Relaxed) && node.replication.has_tenures();
     let least = if has_new_slots && !numbers.is_empty() { Some(1) } else { least };
-    least.is_some_and(|least| server.unsaved_changes(&store.lock_none(0, 0)) >= least)
-        && !is_moving(server)
-        && has_keys(server)
+    least.is_some_and(|least| node.server.unsaved_changes(&node.store.lock_none(0, 0)) >= least)
+        && !is_moving(&node.server)
+        && has_keys(node)
 }
 
 /// Returns whether the keys in the store are worth a file.
-fn has_keys(server: &Server) -> bool {
-    !server.replication.has_tenures() || server.replication.estate.view().provenance.is_some()
+fn has_keys(node: &NodeHandle) -> bool {
+    !node.replication.has_tenures() || node.replication.estate.view().provenance.is_some()
 }
 
 /// Returns whether slots are on their way to this node, or between two owners. Their keys may be in no node's snapshot.
@@ -81,20 +82,20 @@ fn is_moving(server: &Server) -> bool {
     })
 }
 
-fn save_latest(server: &Server) -> Result<Saved> {
+fn save_latest(node: &NodeHandle) -> Result<Saved> {
     if let Some(why) = deferred::reason() {
         anyhow::bail!(why);
     }
     ensure!(
-        !is_moving(server),
+        !is_moving(&node.server),
         "slots are moving; try again when `larder cluster status` shows none"
     );
-    ensure!(is_suspended(server) || manual_snapshot().is_some() || has_keys(server), NO_KEYS);
-    let fences = server.member().and_then(|cluster| cluster.fences.as_ref());
+    ensure!(is_suspended(node) || manual_snapshot().is_some() || has_keys(node), NO_KEYS);
+    let fences = node.server.member().and_then(|cluster| cluster.fences.as_ref());
     let first = fences.map(|fences| fences.current());
     let slots = first.as_ref().map_or_else(SlotSet::all, |fence| fence.slots().clone());
     let check = || {
-        ensure!(!is_suspended(server), "the node is starting or stopping");
+        ensure!(!is_suspended(node), "the node is starting or stopping");
         if let Some((first, fences)) = first.as_ref().zip(fences) {
             // Their keys would be in the snapshot of neither owner.
             let has_lost = first.has_more_than(&fences.current());
@@ -104,19 +105,16 @@ fn save_latest(server: &Server) -> Result<Saved> {
     };
     if let Some(path) = manual_snapshot() {
         ensure!(slots == SlotSet::all(), "this node is a standby, or is starting");
-        return manual::save(server, path, &check);
+        return manual::save(node, path, &check);
     }
-    server.saves.is_outdated.store(false, Relaxed);
-    let content = if server.replication.has_tenures() {
-        Content::Estate
-    } else {
-        Content::Slots(&slots, &[])
-    };
-    let (_, saved) = save(server, LATEST, content, &check)?;
-    if server.log.outflow().is_none() && server.log.is_left_over.swap(false, Relaxed) {
-        match server.member() {
-            Some(_) => drop(kept::set_aside(directory::of(server)?, LOG)?),
-            None => directory::remove(directory::of(server)?, LOG)?,
+    node.saves.is_outdated.store(false, Relaxed);
+    let content =
+        if node.replication.has_tenures() { Content::Estate } else { Content::Slots(&slots, &[]) };
+    let (_, saved) = save(node, LATEST, content, &check)?;
+    if node.log.outflow().is_none() && node.log.is_left_over.swap(false, Relaxed) {
+        match node.server.member() {
+            Some(_) => drop(kept::set_aside(directory::of(node)?, LOG)?),
+            None => directory::remove(directory::of(node)?, LOG)?,
         }
     }
     Ok(saved)

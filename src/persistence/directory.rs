@@ -2,7 +2,7 @@
 
 use super::watermark;
 use crate::filesystem::{Draft, create_directory, deferred, open_lock, sync_directory};
-use crate::state::Server;
+use crate::state::NodeHandle;
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -22,8 +22,8 @@ const LOCK_PATIENCE: Duration = Duration::from_secs(2);
 /// How long that snapshot may stay the same size, as it does while it is synced.
 const SYNC_PATIENCE: Duration = Duration::from_secs(60);
 
-pub(super) fn of(server: &Server) -> Result<&Path> {
-    server.saves.directory().context("there is no --snapshot-dir")
+pub(super) fn of(node: &NodeHandle) -> Result<&Path> {
+    node.saves.directory().context("there is no --snapshot-dir")
 }
 
 pub(super) fn has(directory: &Path, name: &str) -> Result<bool> {

@@ -9,7 +9,7 @@ use super::inspect::inspect;
 use super::note::Note;
 use crate::cluster::failover::tenures::Provenance;
 use crate::cluster::{ClusterTable, Epoch};
-use crate::state::Server;
+use crate::state::NodeHandle;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -145,12 +145,12 @@ pub(super) struct Known {
 
 impl Known {
     /// Removes the files that durable ones supersede, if the node has a new file or a new slot table.
-    pub(super) fn remove_superseded(&mut self, server: &Server) {
-        let Some((directory, cluster)) = server.saves.directory().zip(server.member()) else {
+    pub(super) fn remove_superseded(&mut self, node: &NodeHandle) {
+        let Some((directory, cluster)) = node.saves.directory().zip(node.server.member()) else {
             return;
         };
         let view = cluster.cluster_view();
-        match server.saves.newest.lock().take() {
+        match node.saves.newest.lock().take() {
             None if self.epoch == view.table.epoch => return,
             None => {}
             newest => self.newest = newest,

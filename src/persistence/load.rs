@@ -9,7 +9,7 @@ use crate::command::scripting::library;
 use crate::config::format_size;
 use crate::journal::Records;
 use crate::script::Notice;
-use crate::state::Server;
+use crate::state::NodeHandle;
 use crate::store::SHARDS;
 use anyhow::{Context, Result, anyhow, ensure};
 use std::collections::BTreeMap;
@@ -26,9 +26,9 @@ fn kind_of(path: &Path) -> &'static str {
 }
 
 /// Loads a file, with progress in the log.
-pub(crate) fn logged(server: &Server, file: Inspected) -> Result<Inspected> {
+pub(crate) fn logged(node: &NodeHandle, file: Inspected) -> Result<Inspected> {
     let (mut logged, kind) = (Instant::now(), kind_of(&file.path));
-    load(server, file, &mut |done, total| {
+    load(node, file, &mut |done, total| {
         if logged.elapsed() >= PROGRESS_EVERY {
             logged = Instant::now();
             tracing::info!(percent = done * 100 / total, "loading the {kind}");
@@ -39,11 +39,11 @@ pub(crate) fn logged(server: &Server, file: Inspected) -> Result<Inspected> {
 /// Loads a file into an empty node that does not serve. After an error, that is still empty. `progress` gets the bytes so
 /// far, and in all.
 pub(crate) fn load(
-    server: &Server,
+    node: &NodeHandle,
     mut inspected: Inspected,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Inspected> {
-    let store = server.store.as_ref().context("a coordinator has no keys")?;
+    let store = &node.store;
     let (began, Inspected { path, summary, rounds, prefix }) = (Instant::now(), &inspected);
     let open = || match (prefix, rounds) {
         (Some(Prefix { file, bytes }), _) => {
@@ -62,7 +62,7 @@ pub(crate) fn load(
         (None, None) => Ok(Reader::open(input(path)?)?.0),
     };
     let reader = open().with_context(|| failed(path))?;
-    let (file, kind, now) = (path.display(), kind_of(path), || server.now_us() / 1000);
+    let (file, kind, now) = (path.display(), kind_of(path), || node.server.now_us() / 1000);
     let age_s = now().saturating_sub(summary.unix_ms) / 1000;
     tracing::info!(%file, keys = rounds.is_none().then_some(summary.keys), age_s, "loading the {kind}");
     let limit = store.budget.limit();
@@ -74,7 +74,7 @@ pub(crate) fn load(
     let needed = format_size(summary.used_memory.div_ceil(1 << 20).saturating_mul(1 << 20));
     let no_room = format!("it needs a --maxmemory of about {needed}, not {}", format_size(limit));
     let mut insistence = None;
-    let replayed = replay(server, reader, &no_room, &mut |done, total| {
+    let replayed = replay(node, reader, &no_room, &mut |done, total| {
         // Without a limit, nothing else frees the keys that the file flushes, or compresses values.
         if limit > 0 && store.budget.used() as u64 > limit {
             let mut keyspace = store.lock_none(0, now());
@@ -89,19 +89,19 @@ pub(crate) fn load(
         progress(done, total);
     });
     drop(insistence);
-    server.config.apply_to(store);
+    node.server.config.apply_to(store);
     let mut keyspace = store.lock_none(0, now());
     if let Err(error) = replayed {
         keyspace.try_flush(None);
         return Err(error.context(failed(path)));
     }
     let keys: u64 = keyspace.databases().iter().map(|db| db.keys).sum();
-    server.saves.note_load(keys, server.change_count(&keyspace));
+    node.saves.note_load(keys, node.server.change_count(&keyspace));
     let evicted = keyspace.stats().evicted;
     if evicted > 0 {
         tracing::warn!(%file, evicted, "keys of the {kind} were evicted: {no_room}");
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        match directory::of(server).and_then(|directory| kept::pin(directory, name)) {
+        match directory::of(node).and_then(|directory| kept::pin(directory, name)) {
             Ok(kept) => kept
                 .iter()
                 .for_each(|it| tracing::warn!(file = %it.display(), "the whole {kind} is kept")),
@@ -127,12 +127,12 @@ fn split_step<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
 }
 
 fn replay(
-    server: &Server,
+    node: &NodeHandle,
     mut reader: Reader<BufReader<File>>,
     no_room: &str,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<()> {
-    let (mut replay, mut libraries) = (Replay::new(server), BTreeMap::new());
+    let (mut replay, mut libraries) = (Replay::new(node), BTreeMap::new());
     loop {
         let (offset, end) = (reader.offset, reader.end);
         match reader.next()? {
@@ -140,7 +140,7 @@ fn replay(
                 while !rest.is_empty() {
                     let block = split_step(&mut rest);
                     let refused =
-                        replay.apply(server, block).map_err(|_| anyhow!(damaged(offset)))?;
+                        replay.apply(&node.server, block).map_err(|_| anyhow!(damaged(offset)))?;
                     ensure!(refused == 0, "{no_room}");
                     progress(offset, end);
                 }
@@ -153,12 +153,12 @@ fn replay(
         progress(reader.offset, reader.end);
     }
     let compile = |notice: &Notice| {
-        let loaded = notice.code.as_ref().map(|code| library(server, code)).transpose();
+        let loaded = notice.code.as_ref().map(|code| library(&node.server, code)).transpose();
         loaded.map_err(|error| anyhow!("its library {}: {}", notice.name, error.text()))
     };
     let compiled = libraries.values().map(compile).collect::<Result<Vec<_>>>()?;
     for (notice, library) in libraries.values().zip(compiled) {
-        server.scripts.libraries.follow(notice, library);
+        node.server.scripts.libraries.follow(notice, library);
     }
     Ok(())
 }

@@ -13,10 +13,9 @@ use super::{kept, watermark};
 use crate::config::Setting;
 use crate::filesystem::{Draft, deferred};
 use crate::state::durability::replication::Outflow;
-use crate::state::{LogFailure, Server, SyncPolicy};
+use crate::state::{LogFailure, NodeHandle, Server, SyncPolicy};
 use anyhow::{Context, Result, anyhow, ensure};
 use file::{LogFile, Outdated};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{Builder, Scope, ScopedJoinHandle};
@@ -39,41 +38,40 @@ pub(super) fn is_wanted(server: &Server) -> bool {
 /// Starts the thread, for a node that does not serve yet. If it is to have a log, that has all keys when this returns.
 /// `loaded` is that of an earlier process, if the node has exactly its keys.
 /// A lone server on a full disk does this only when there is room.
-pub(super) fn start(server: &Arc<Server>, loaded: Option<Rounds>) -> Result<()> {
-    let evicted =
-        |server: &Server| server.store.as_ref().map(|it| it.lock_none(0, 0).stats().evicted);
-    let (server, evicted_before) = (server.clone(), evicted(server));
+pub(super) fn start(node: &NodeHandle, loaded: Option<Rounds>) -> Result<()> {
+    let evicted = |node: &NodeHandle| node.store.lock_none(0, 0).stats().evicted;
+    let (node, evicted_before) = (node.clone(), evicted(node));
     deferred::run(move || {
-        if server.log.thread.lock().is_some() {
+        if node.log.thread.lock().is_some() {
             return Ok(());
         }
         // The old log would bring back a key that was evicted meanwhile, even after a client has deleted it.
-        let is_current = !is_wanted(&server) || evicted(&server) == evicted_before;
-        start_thread(&server, loaded.clone().filter(|_| is_current)).inspect_err(|_| {
-            finish_log(&server);
-            server.log.is_ending.store(false, SeqCst);
+        let is_current = !is_wanted(&node.server) || evicted(&node) == evicted_before;
+        start_thread(&node, loaded.clone().filter(|_| is_current)).inspect_err(|_| {
+            finish_log(&node);
+            node.log.is_ending.store(false, SeqCst);
         })
     })
 }
 
-fn start_thread(server: &Arc<Server>, mut loaded: Option<Rounds>) -> Result<()> {
-    let is_wanted = is_wanted(server);
-    server.reconsider_log();
+fn start_thread(node: &NodeHandle, mut loaded: Option<Rounds>) -> Result<()> {
+    let is_wanted = is_wanted(&node.server);
+    node.server.reconsider_log();
     if let Some(rounds) = loaded.take_if(|_| !is_wanted) {
-        file::close(server, rounds).context("cannot make the log a snapshot")?;
+        file::close(node, rounds).context("cannot make the log a snapshot")?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-    let (own, (opened, wait)) = (server.clone(), sync_channel(1));
+    let (own, (opened, wait)) = (node.clone(), sync_channel(1));
     let run = move || run(&own, &runtime, is_wanted.then_some(Start { loaded, opened }));
-    *server.log.thread.lock() = Some(Builder::new().name("log".to_owned()).spawn(run)?);
+    *node.log.thread.lock() = Some(Builder::new().name("log".to_owned()).spawn(run)?);
     if is_wanted { wait.recv()? } else { Ok(()) }
 }
 
 /// Ends the log of a node that has stopped serving. Returns whether it has all keys.
-pub(crate) fn finish_log(server: &Server) -> bool {
-    server.log.is_ending.store(true, SeqCst);
-    server.log.changed.notify_one();
-    let thread = server.log.thread.lock().take();
+pub(crate) fn finish_log(node: &NodeHandle) -> bool {
+    node.log.is_ending.store(true, SeqCst);
+    node.log.changed.notify_one();
+    let thread = node.log.thread.lock().take();
     thread.is_some_and(|thread| thread.join().unwrap_or(false))
 }
 
@@ -83,18 +81,18 @@ struct Start {
     opened: SyncSender<Result<()>>,
 }
 
-fn run(server: &Server, runtime: &Runtime, mut start: Option<Start>) -> bool {
+fn run(node: &NodeHandle, runtime: &Runtime, mut start: Option<Start>) -> bool {
     let mut is_whole = false;
-    while start.is_some() || !server.log.is_ending.load(SeqCst) {
-        if start.is_none() && !is_wanted(server) {
-            runtime.block_on(server.log.changed.notified());
+    while start.is_some() || !node.log.is_ending.load(SeqCst) {
+        if start.is_none() && !is_wanted(&node.server) {
+            runtime.block_on(node.log.changed.notified());
             continue;
         }
-        let outflow = server.log.begin();
+        let outflow = node.log.begin();
         is_whole = std::thread::scope(|scope| {
             let watch = || {
                 while !outflow.is_over() {
-                    server.regulate_log();
+                    node.regulate_log(&node.server.config);
                     std::thread::park_timeout(WATCH);
                 }
             };
@@ -102,7 +100,7 @@ fn run(server: &Server, runtime: &Runtime, mut start: Option<Start>) -> bool {
             let now = Instant::now();
             let (file, rewrite, synced_at, retry_at) = (None, None, now, now);
             let mut keeper = Keeper {
-                server,
+                node,
                 outflow: &outflow,
                 file,
                 unnamed: None,
@@ -111,13 +109,13 @@ fn run(server: &Server, runtime: &Runtime, mut start: Option<Start>) -> bool {
                 retry_at,
             };
             let is_open = start.take().is_none_or(|Start { loaded, opened }| {
-                let result = keeper.open(loaded).with_context(|| failed(server));
-                server.log.is_ending.fetch_or(result.is_err(), SeqCst);
+                let result = keeper.open(loaded).with_context(|| failed(node));
+                node.log.is_ending.fetch_or(result.is_err(), SeqCst);
                 let is_open = result.is_ok();
                 opened.send(result).is_ok() && is_open
             });
             let is_whole = is_open && keeper.run(runtime, scope);
-            server.log.end(&server.replication);
+            node.log.end(&node.replication);
             watcher.thread().unpark();
             is_whole
         });
@@ -125,14 +123,14 @@ fn run(server: &Server, runtime: &Runtime, mut start: Option<Start>) -> bool {
     is_whole
 }
 
-fn failed(server: &Server) -> String {
-    let directory = server.saves.directory().unwrap_or(".".as_ref());
+fn failed(node: &NodeHandle) -> String {
+    let directory = node.saves.directory().unwrap_or(".".as_ref());
     format!("cannot write {}", directory.join(LOG).display())
 }
 
 /// Keeps a log from when it is turned on until it is turned off, or the node ends.
 struct Keeper<'scope, 'env> {
-    server: &'env Server,
+    node: &'env NodeHandle,
     outflow: &'env Outflow,
     /// `None` before the first rewrite, and after a failure.
     file: Option<LogFile>,
@@ -146,27 +144,27 @@ struct Keeper<'scope, 'env> {
 
 impl<'scope, 'env> Keeper<'scope, 'env> {
     fn open(&mut self, loaded: Option<Rounds>) -> Result<()> {
-        let (server, outflow) = (self.server, self.outflow);
+        let (node, outflow) = (self.node, self.outflow);
         if let Some(rounds) = loaded {
-            self.file = Some(LogFile::resume(server, outflow, rounds)?);
+            self.file = Some(LogFile::resume(node, outflow, rounds)?);
         } else {
             let check = || {
                 crate::stats::progress::note("writing the log");
                 Ok(())
             };
-            let (mut file, draft) = LogFile::draft(server, &check)?;
-            file.complete(server, outflow)?;
+            let (mut file, draft) = LogFile::draft(node, &check)?;
+            file.complete(node, outflow)?;
             (self.file, self.unnamed) = (Some(file), Some(draft));
         }
         self.write(true)?;
         self.note_newest();
-        server.regulate_log();
+        node.regulate_log(&node.server.config);
         Ok(())
     }
 
     /// Returns whether the log has all keys at the end of the node.
     fn run(mut self, runtime: &Runtime, scope: &'scope Scope<'scope, 'env>) -> bool {
-        let server = self.server;
+        let node = self.node;
         let mut last_saves = None;
         loop {
             let is_idle = self.file.as_ref().is_some_and(|it| it.round.1.elapsed() >= SECOND);
@@ -174,19 +172,19 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
                 tokio::select! {
                     biased;
                     () = self.outflow.wanted.notified() => true,
-                    () = server.log.changed.notified() => false,
+                    () = node.log.changed.notified() => false,
                     () = tokio::time::sleep(if is_idle { IDLE_TICK } else { TICK }) => false,
                 }
             });
-            let is_ending = server.log.is_ending.load(SeqCst);
+            let is_ending = node.log.is_ending.load(SeqCst);
             // A log that is turned off becomes the latest snapshot, so no other one may be under way.
             let alone =
-                (!is_wanted(server)).then(|| server.saves.writing.try_lock().ok()).flatten();
+                (!is_wanted(&node.server)).then(|| node.saves.writing.try_lock().ok()).flatten();
             let is_last = is_ending || alone.is_some();
             // Without a new watermark, a snapshot would win over a log that is cut back to before that snapshot.
-            let saves = self.unnamed.is_none().then(|| server.saves.status().saves);
+            let saves = self.unnamed.is_none().then(|| node.saves.status().saves);
             let has_saved = std::mem::replace(&mut last_saves, saves) != saves;
-            let sets_watermark = server.process.is_server() && (has_saved || is_last);
+            let sets_watermark = node.server.process.is_server() && (has_saved || is_last);
             if sets_watermark {
                 self.outflow.rounds.mark_all_keys();
             }
@@ -204,14 +202,14 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
 
     /// Writes what has changed, and syncs if that is due, or somebody waits for it.
     fn write(&mut self, is_awaited: bool) -> Result<()> {
-        let (server, Some(file)) = (self.server, &mut self.file) else { return Ok(()) };
+        let (node, Some(file)) = (self.node, &mut self.file) else { return Ok(()) };
         if file.is_behind(self.outflow) {
-            file.append(server, self.outflow)?;
+            file.append(node, self.outflow)?;
         } else if !is_awaited {
             file.attest()?;
         }
-        let is_due = match server.config.choice_of(Setting::Appendfsync) {
-            _ if server.log.is_strict() || self.unnamed.is_some() => true,
+        let is_due = match node.server.config.choice_of(Setting::Appendfsync) {
+            _ if node.log.is_strict() || self.unnamed.is_some() => true,
             SyncPolicy::Always => true,
             SyncPolicy::EverySecond => self.synced_at.elapsed() >= SECOND,
             SyncPolicy::Never => false,
@@ -221,30 +219,27 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             file.sync()?;
         }
         if let Some(draft) = self.unnamed.take_if(|_| file.is_marked()) {
-            if server.member().is_some() {
+            if node.server.member().is_some() {
                 // It is removed in a moment, if the new one supersedes it.
-                kept::link(directory::of(server)?, LOG)?;
+                kept::link(directory::of(node)?, LOG)?;
             }
             draft.commit()?;
-            server.log.is_left_over.store(false, SeqCst);
-            *server.saves.newest.lock() = file.note().map(|note| note.provenance);
+            node.log.is_left_over.store(false, SeqCst);
+            *node.saves.newest.lock() = file.note().map(|note| note.provenance);
         }
         if file.is_synced() {
-            server.log.note_synced(file.round, file.is_strict);
+            node.log.note_synced(file.round, file.is_strict);
         }
         let failure = file.reserve().err().map(|error| LogFailure::Full(error.to_string()));
         let sizes = (file.bytes(), file.base_bytes);
-        let before = server.log.update(|status| {
+        let before = node.log.update(|status| {
             (status.bytes, status.base_bytes) = sizes;
             status.backlog = file.journal.backlog();
             std::mem::replace(&mut status.failure, failure.clone())
         });
         match failure {
             Some(LogFailure::Full(why)) if before.is_none() => {
-                tracing::error!(
-                    "{}: {why}; writes are refused until there is room",
-                    failed(server)
-                );
+                tracing::error!("{}: {why}; writes are refused until there is room", failed(node));
             }
             None if before.is_some() => tracing::info!("the log works again: writes are accepted"),
             _ => {}
@@ -255,7 +250,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     /// Records how far the file reaches, which must be synced.
     fn set_watermark(&self) {
         let file = self.file.as_ref().filter(|_| self.unnamed.is_none());
-        if let Some((file, directory)) = file.zip(self.server.saves.directory()) {
+        if let Some((file, directory)) = file.zip(self.node.saves.directory()) {
             watermark::set(&directory.join(LOG), file.unix_ms());
         }
     }
@@ -263,7 +258,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     /// Has the files removed that the log supersedes.
     fn note_newest(&self) {
         let note = self.file.as_ref().and_then(LogFile::note);
-        *self.server.saves.newest.lock() = note.map(|note| note.provenance);
+        *self.node.saves.newest.lock() = note.map(|note| note.provenance);
     }
 
     /// Handles an error of the file. If it is outdated, output waits for the next one as it would for this.
@@ -281,17 +276,17 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     /// Gives the file up. It keeps its whole rounds until a rewrite replaces it.
     fn fail(&mut self, error: &anyhow::Error) {
         let why = format!("{error:#}");
-        tracing::error!("{}: {why}; writes are refused until it is rewritten", failed(self.server));
-        self.server.log.update(|status| status.failure = Some(LogFailure::Broken(why)));
+        tracing::error!("{}: {why}; writes are refused until it is rewritten", failed(self.node));
+        self.node.log.update(|status| status.failure = Some(LogFailure::Broken(why)));
         // Changes are no longer noticed, so all output that has to wait for the log must.
         self.outflow.rounds.close();
         self.outflow.rounds.mark_all_keys();
-        self.server.regulate_log();
+        self.node.regulate_log(&self.node.server.config);
         (self.file, self.unnamed, self.retry_at) = (None, None, Instant::now() + SECOND);
     }
 
     fn is_rewrite_due(&self) -> bool {
-        let config = &self.server.config;
+        let config = &self.node.server.config;
         let has_grown = |file: &LogFile| {
             let (percent, bytes) =
                 (config.number_of(Setting::AutoAofRewritePercentage), file.bytes());
@@ -303,19 +298,19 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         };
         // Without valid keys, a member has nothing that could replace its file.
         let has_keys = || {
-            self.server.member().is_none()
-                || self.server.replication.estate.view().provenance.is_some()
+            self.node.server.member().is_none()
+                || self.node.replication.estate.view().provenance.is_some()
         };
-        let is_due = self.server.log.update(|status| status.is_rewrite_requested)
+        let is_due = self.node.log.update(|status| status.is_rewrite_requested)
             || Instant::now() >= self.retry_at && self.file.as_ref().is_none_or(has_grown);
         is_due && self.unnamed.is_none() && (self.file.is_none() || has_keys())
     }
 
     /// Begins or ends a rewrite.
     fn check_rewrite(&mut self, scope: &'scope Scope<'scope, 'env>) {
-        let (server, outflow) = (self.server, self.outflow);
+        let (node, outflow) = (self.node, self.outflow);
         if self.rewrite.is_none() && self.is_rewrite_due() {
-            server.log.update(|status| {
+            node.log.update(|status| {
                 (status.is_rewrite_requested, status.rewriting_since) =
                     (false, Some(Instant::now()));
             });
@@ -324,7 +319,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
                 Ok(())
             };
             let thread = Builder::new().name("rewrite".to_owned());
-            match thread.spawn_scoped(scope, move || LogFile::draft(server, &check)) {
+            match thread.spawn_scoped(scope, move || LogFile::draft(node, &check)) {
                 Ok(thread) => self.rewrite = Some(thread),
                 Err(error) => self.end_rewrite(Err(error.into())),
             }
@@ -337,7 +332,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     }
 
     fn replace(&mut self, mut file: LogFile, draft: Draft) -> Result<()> {
-        file.complete(self.server, self.outflow)?;
+        file.complete(self.node, self.outflow)?;
         if self.file.is_none() {
             (self.file, self.unnamed) = (Some(file), Some(draft));
         } else if !file.is_marked() {
@@ -345,7 +340,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         } else if let Err(error) = draft.commit() {
             // Either file may have the name now.
             let error = error.into();
-            if self.server.log.status().is_open {
+            if self.node.log.status().is_open {
                 self.fail(&error);
             }
             return Err(error);
@@ -354,15 +349,15 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             self.file = Some(file);
         }
         let written = self.write(true);
-        self.server.regulate_log();
+        self.node.regulate_log(&self.node.server.config);
         written.inspect_err(|error| self.give_up(error))
     }
 
     fn end_rewrite(&mut self, result: Result<()>) {
         if result.as_ref().is_err_and(|error| error.is::<Outdated>()) {
-            return self.server.log.update(|status| status.rewriting_since = None);
+            return self.node.log.update(|status| status.rewriting_since = None);
         }
-        let failures = self.server.log.update(|status| {
+        let failures = self.node.log.update(|status| {
             status.rewrite_duration = status.rewriting_since.take().map(|since| since.elapsed());
             status.rewrites += u64::from(result.is_ok());
             status.failed_rewrites = if result.is_ok() { 0 } else { status.failed_rewrites + 1 };
@@ -377,8 +372,8 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
 
     /// Leaves the log to the next process, or else makes it the latest snapshot. Returns whether that process finds all keys.
     fn end(self, is_ending: bool) -> bool {
-        let server = self.server;
-        server.log.update(|status| {
+        let node = self.node;
+        node.log.update(|status| {
             (status.is_rewrite_requested, status.rewriting_since) = (false, None);
             status.failed_rewrites = 0;
         });
@@ -387,19 +382,19 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             None if is_ending => Ok(false),
             file => {
                 // Until the next snapshot, nothing is newer than what is left of it.
-                server.log.is_left_over.store(true, SeqCst);
-                file.context("the log was turned off while it was incomplete")?.close(server)?;
-                server.log.is_left_over.store(false, SeqCst);
+                node.log.is_left_over.store(true, SeqCst);
+                file.context("the log was turned off while it was incomplete")?.close(node)?;
+                node.log.is_left_over.store(false, SeqCst);
                 tracing::info!("the log is off: it has become {LATEST}");
                 Ok(false)
             }
         };
         end().unwrap_or_else(|error| {
             if is_ending {
-                tracing::error!("{}: {error:#}", failed(server));
-            } else if directory::of(server).is_ok_and(|directory| directory.join(LOG).exists()) {
+                tracing::error!("{}: {error:#}", failed(node));
+            } else if directory::of(node).is_ok_and(|directory| directory.join(LOG).exists()) {
                 tracing::warn!("{error:#}: it stays until a snapshot is saved");
-                server.saves.request(None);
+                node.saves.request(None);
             }
             false
         })

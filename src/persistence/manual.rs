@@ -4,19 +4,19 @@
 
 use super::inspect::inspect;
 use super::load::logged;
-use super::save::{Content, write_file};
+use super::save::{Check, Content, write_file};
 use crate::filesystem::Draft;
 use crate::slot::SlotSet;
-use crate::state::{Saved, Server};
+use crate::state::{NodeHandle, Saved};
 use anyhow::{Context, Result, anyhow};
 use std::path::Path;
 
 /// Replaces the file. An error of `check` cancels the save.
-pub(super) fn save(server: &Server, path: &Path, check: &dyn Fn() -> Result<()>) -> Result<Saved> {
+pub(super) fn save(node: &NodeHandle, path: &Path, check: Check<'_>) -> Result<Saved> {
     let save = || {
         let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
         let draft = Draft::create(temporary, path.to_owned())?;
-        let written = write_file(server, &draft.file, Content::Slots(&SlotSet::all(), &[]), check)?;
+        let written = write_file(node, &draft.file, Content::Slots(&SlotSet::all(), &[]), check)?;
         draft.commit()?;
         anyhow::Ok(written)
     };
@@ -26,9 +26,9 @@ pub(super) fn save(server: &Server, path: &Path, check: &dyn Fn() -> Result<()>)
 }
 
 /// Loads the file into an empty node.
-pub(super) fn load(server: &Server, path: &Path) -> Result<()> {
+pub(super) fn load(node: &NodeHandle, path: &Path) -> Result<()> {
     inspect(path)
-        .and_then(|file| logged(server, file))
+        .and_then(|file| logged(node, file))
         .map(drop)
         .map_err(|error| anyhow!("{error:#}. The file is kept: move it away to start without it"))
 }

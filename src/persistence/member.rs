@@ -7,10 +7,9 @@ use super::save::{Content, save};
 use super::{consume_final, has_final, kept, load, log, write_final};
 use crate::cluster::failover::tenures::Source;
 use crate::config::file::named_snapshot;
-use crate::state::Server;
+use crate::state::NodeHandle;
 use anyhow::Result;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A file of a member.
@@ -60,68 +59,68 @@ pub(crate) fn find(directory: &Path) -> Result<Option<Found>> {
 }
 
 /// Prepares a member. With a file, it saves nothing until that is loaded or set aside.
-pub(crate) fn begin_member(server: &Arc<Server>, has_file: bool) -> Result<()> {
-    server.replication.keep_notes();
+pub(crate) fn begin_member(node: &NodeHandle, has_file: bool) -> Result<()> {
+    node.replication.keep_notes();
     if has_file {
-        server.saves.is_suspended.store(true, Relaxed);
+        node.saves.is_suspended.store(true, Relaxed);
         return Ok(());
     }
-    if let Some(file) = kept::set_aside(directory::of(server)?, LOG)? {
+    if let Some(file) = kept::set_aside(directory::of(node)?, LOG)? {
         tracing::warn!(
             file = %file.display(),
             "the log is not that of a member of a cluster: `larder import FILE ADDR --merge` restores its keys"
         );
     }
-    log::start(server, None)
+    log::start(node, None)
 }
 
 /// Loads the keys of a file, after its notes. If the node is to have a log, that has them afterwards.
-pub(crate) fn load_found(server: &Arc<Server>, file: Inspected) -> Result<()> {
-    let directory = directory::of(server)?;
+pub(crate) fn load_found(node: &NodeHandle, file: Inspected) -> Result<()> {
+    let directory = directory::of(node)?;
     let is_log = file.path == directory.join(LOG);
-    let rounds = load::logged(server, file)?.rounds.filter(|_| is_log);
+    let rounds = load::logged(node, file)?.rounds.filter(|_| is_log);
     // A log that was loaded in part is kept already, and stays the newest file until another log replaces it.
-    if rounds.is_none() && !(is_log && log::is_wanted(server)) {
+    if rounds.is_none() && !(is_log && log::is_wanted(&node.server)) {
         kept::set_aside(directory, LOG)?;
     }
-    log::start(server, rounds)
+    log::start(node, rounds)
 }
 
 /// Keeps all files for `larder restore`, as the node goes on without their keys. Returns the new path of one.
-pub(crate) fn set_all_aside(server: &Arc<Server>, one: &Path) -> Result<Option<PathBuf>> {
-    let (directory, mut path) = (directory::of(server)?, Some(one.to_owned()));
+pub(crate) fn set_all_aside(node: &NodeHandle, one: &Path) -> Result<Option<PathBuf>> {
+    let (directory, mut path) = (directory::of(node)?, Some(one.to_owned()));
     // A log that runs does so itself.
-    let is_started = server.log.thread.lock().is_some();
+    let is_started = node.log.thread.lock().is_some();
     super::replace_latest(directory)?;
     for name in
-        [LATEST, LOG].into_iter().filter(|&name| name != LOG || server.log.outflow().is_none())
+        [LATEST, LOG].into_iter().filter(|&name| name != LOG || node.log.outflow().is_none())
     {
         let kept = kept::set_aside(directory, name)?;
         if one == directory.join(name) || name == LATEST && one == directory.join(FINAL) {
             path = kept;
         }
     }
-    consume_final(server)?;
+    consume_final(node)?;
     if !is_started {
-        log::start(server, None)?;
+        log::start(node, None)?;
     }
     Ok(path)
 }
 
 /// Makes the state of a member that has sealed durable: in its log if that works, and otherwise as its final snapshot.
-pub(crate) fn save_estate(server: &Server, runtime: &tokio::runtime::Handle) -> Result<()> {
-    server.saves.is_suspended.store(true, Relaxed);
-    if server.log.promised().is_some() && runtime.block_on(server.log.sync()) {
+pub(crate) fn save_estate(node: &NodeHandle, runtime: &tokio::runtime::Handle) -> Result<()> {
+    node.saves.is_suspended.store(true, Relaxed);
+    if node.log.promised().is_some() && runtime.block_on(node.log.sync()) {
         tracing::info!("the log has all keys");
         // As in Redis, a stop updates the file of backup jobs. Otherwise, putting their last copy back would change nothing.
         if named_snapshot().is_some_and(Path::exists)
-            && server.process.is_alone()
-            && server.replication.estate.view().provenance.is_some_and(|it| !it.is_copy)
-            && let Err(error) = save(server, LATEST, Content::Estate, &|| Ok(()))
+            && node.server.process.is_alone()
+            && node.replication.estate.view().provenance.is_some_and(|it| !it.is_copy)
+            && let Err(error) = save(node, LATEST, Content::Estate, &|| Ok(()))
         {
             tracing::warn!("{error:#}; the previous snapshot stays");
         }
         return Ok(());
     }
-    write_final(server, Content::Estate).map(drop)
+    write_final(node, Content::Estate).map(drop)
 }

@@ -8,7 +8,7 @@ use super::directory::{self, FINAL, LATEST, LOG, is_log};
 use super::save::{Content, save};
 use super::{kept, manual, rdb};
 use crate::filesystem::link_or_copy;
-use crate::state::Server;
+use crate::state::NodeHandle;
 use crate::store::Policy;
 use anyhow::{Context, Result, ensure};
 use std::path::{Path, PathBuf};
@@ -24,8 +24,8 @@ pub(super) fn pending(root: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the pending file of the server that a node belongs to.
-pub(crate) fn pending_for(node: &Server) -> Option<PathBuf> {
-    pending(node.saves.directory().filter(|_| node.process.is_server())?.parent()?)
+pub(crate) fn pending_for(node: &NodeHandle) -> Option<PathBuf> {
+    pending(node.saves.directory().filter(|_| node.server.process.is_server())?.parent()?)
 }
 
 /// Makes a file pending, and sets all other files of the nodes aside.
@@ -57,18 +57,18 @@ pub(super) fn begin_again(nodes: &[PathBuf]) -> Result<()> {
 }
 
 /// Loads the pending file, if there is one, into the empty node that has all slots.
-pub(crate) fn load_pending(server: &Server) -> Result<()> {
-    let Some((file, store)) = pending_for(server).zip(server.store.as_ref()) else { return Ok(()) };
-    rdb::forget_interruption(directory::of(server)?)?;
+pub(crate) fn load_pending(node: &NodeHandle) -> Result<()> {
+    let Some(file) = pending_for(node) else { return Ok(()) };
+    rdb::forget_interruption(directory::of(node)?)?;
     // The file is removed afterwards, so none of its keys may be evicted. The load restores the policy.
-    store.budget.configure(store.budget.limit(), Policy::NoEviction);
-    manual::load(server, &file)?;
+    node.store.budget.configure(node.store.budget.limit(), Policy::NoEviction);
+    manual::load(node, &file)?;
     let check = || {
-        ensure!(!server.saves.is_suspended.load(Relaxed), "the server is stopping");
+        ensure!(!node.saves.is_suspended.load(Relaxed), "the server is stopping");
         Ok(())
     };
-    save(server, LATEST, Content::Estate, &check)?;
-    let is_logged = server.log.outflow().is_none() || Handle::current().block_on(server.log.sync());
+    save(node, LATEST, Content::Estate, &check)?;
+    let is_logged = node.log.outflow().is_none() || Handle::current().block_on(node.log.sync());
     ensure!(is_logged, "cannot write the keys of {} to the log: check the disk", file.display());
     directory::remove_file(&file)
 }

@@ -16,7 +16,7 @@ use crate::dump::rdb::{Key, Reader, Record};
 use crate::resp::ErrorCode;
 use crate::search;
 use crate::slot::SlotSet;
-use crate::state::Server;
+use crate::state::{NodeHandle, Server};
 use crate::store::{DATABASES_MAX, Policy, Store};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::{self, File};
@@ -57,27 +57,27 @@ fn write_mark(directory: &Path, mark: &str) -> Result<()> {
 }
 
 /// Makes the keys of a node durable.
-fn keep(server: &Server) -> Result<()> {
-    if server.member().is_none() {
-        return save(server, FINAL, Content::Slots(&SlotSet::all(), &[]), &|| Ok(())).map(drop);
+fn keep(node: &NodeHandle) -> Result<()> {
+    if node.server.member().is_none() {
+        return save(node, FINAL, Content::Slots(&SlotSet::all(), &[]), &|| Ok(())).map(drop);
     }
-    let has_log = server.log.outflow().is_some();
-    let is_synced = has_log && tokio::runtime::Handle::current().block_on(server.log.sync());
-    if is_synced { Ok(()) } else { save(server, LATEST, Content::Estate, &|| Ok(())).map(drop) }
+    let has_log = node.log.outflow().is_some();
+    let is_synced = has_log && tokio::runtime::Handle::current().block_on(node.log.sync());
+    if is_synced { Ok(()) } else { save(node, LATEST, Content::Estate, &|| Ok(())).map(drop) }
 }
 
 /// Loads a dump into a node that has loaded its own snapshot but not consumed it, if the node is empty and has never
 /// seen one. `read_appended` gives the keys of append-only files. After an error, the process must end without saving.
 pub(crate) fn load_redis_files_once(
-    server: &Server,
+    node: &NodeHandle,
     files: &RedisFiles,
     read_appended: fn(&Path, &Store, Take<'_>) -> Result<()>,
 ) -> Result<()> {
-    let Some(directory) = server.saves.directory() else {
+    let Some(directory) = node.saves.directory() else {
         // No later snapshot takes the place of the file, so every start loads it. A SAVE meanwhile would lose keys.
-        server.saves.is_suspended.store(true, Relaxed);
-        manual::load(server, files.path())?;
-        server.saves.is_suspended.store(false, Relaxed);
+        node.saves.is_suspended.store(true, Relaxed);
+        manual::load(node, files.path())?;
+        node.saves.is_suspended.store(false, Relaxed);
         return Ok(());
     };
     let file = files.path().display();
@@ -86,12 +86,12 @@ pub(crate) fn load_redis_files_once(
         RedisFiles::Appended(_) => "append-only file",
         RedisFiles::Manual(_) => "file of SAVE",
     };
-    let store = server.store.as_ref().context("a coordinator has no keys")?;
-    let keyspace = || store.lock_none(0, server.now_us() / 1000);
+    let store = &node.store;
+    let keyspace = || store.lock_none(0, node.server.now_us() / 1000);
     if is_interrupted(directory) {
         while !keyspace().try_flush(None) {}
-        server.scripts.libraries.flush();
-        keep(server)?;
+        node.server.scripts.libraries.flush();
+        keep(node)?;
         directory::remove(directory, MARK)?;
     }
     let (bytes, modified) = match files.size_and_time() {
@@ -107,16 +107,16 @@ pub(crate) fn load_redis_files_once(
         return Ok(());
     }
     let keys = || keyspace().databases().iter().map(|db| db.keys).sum::<u64>();
-    if keys() > 0 || !server.scripts.libraries.all().is_empty() {
+    if keys() > 0 || !node.server.scripts.libraries.all().is_empty() {
         tracing::warn!(%file, "the node has a snapshot, which wins over the {kind}: `larder import` loads that");
     } else {
         tracing::info!(%file, "loading the {kind}");
-        if server.member().is_some() {
+        if node.server.member().is_some() {
             write_mark(directory, LOADING)?;
         }
         store.budget.configure(store.budget.limit(), Policy::NoEviction);
         let load_by = |read: &dyn Fn(&Path, Take<'_>) -> Result<()>| {
-            load(server, |take| read(files.path(), take), store.budget.limit()).map_err(|error| {
+            load(node, |take| read(files.path(), take)).map_err(|error| {
                 anyhow!(
                     "cannot load {file}: {error:#}. The file is kept: move it away to start without it; `larder import` \
                      can skip what is unsupported"
@@ -126,11 +126,11 @@ pub(crate) fn load_redis_files_once(
         match files {
             RedisFiles::Dump(_) => load_by(&read_dump),
             RedisFiles::Appended(_) => load_by(&|path, take| read_appended(path, store, take)),
-            RedisFiles::Manual(path) => manual::load(server, path),
+            RedisFiles::Manual(path) => manual::load(node, path),
         }?;
-        keep(server)?;
-        server.config.apply_to(store);
-        server.saves.note_load(keys(), server.change_count(&keyspace()));
+        keep(node)?;
+        node.server.config.apply_to(store);
+        node.saves.note_load(keys(), node.server.change_count(&keyspace()));
         tracing::info!(%file, keys = keys(), "{kind} loaded; it is neither read again nor updated");
     }
     write_mark(directory, &mark)
@@ -146,27 +146,29 @@ fn read_dump(path: &Path, take: Take<'_>) -> Result<()> {
     Ok(())
 }
 
-fn load(server: &Server, read: impl FnOnce(Take<'_>) -> Result<()>, maxmemory: u64) -> Result<()> {
-    let (mut replay, mut logged) = (Replay::new(server), Instant::now());
+fn load(node: &NodeHandle, read: impl FnOnce(Take<'_>) -> Result<()>) -> Result<()> {
+    let maxmemory = node.store.budget.limit();
+    let (mut replay, mut logged) = (Replay::new(node), Instant::now());
     read(&mut |record, percent| {
         crate::stats::progress::note("loading the keys of Redis");
         ensure!(
-            !server.saves.is_suspended.load(Relaxed) || server.member().is_none(),
+            !node.saves.is_suspended.load(Relaxed) || node.server.member().is_none(),
             "the server is stopping"
         );
         match record {
             Record::Key(key) => {
                 // Unlike a write, this waits for a dictionary.
-                for store in server.store.iter().filter(|_| maxmemory > 0) {
-                    store.compress_to(
-                        maxmemory - maxmemory / 64,
+                if maxmemory > 0 {
+                    let (bytes, now) = (maxmemory - maxmemory / 64, node.server.now_us() / 1000);
+                    node.store.compress_to(
+                        bytes,
                         true,
-                        server.now_us() / 1000,
+                        now,
                         crate::stats::progress::note_compressing,
                     );
                 }
                 let name = key.name[..key.name.len().min(200)].escape_ascii();
-                let fits = restore(server, &mut replay, &key)
+                let fits = restore(&node.server, &mut replay, &key)
                     .with_context(|| format!("key \"{name}\""))?;
                 ensure!(
                     fits,
@@ -174,8 +176,8 @@ fn load(server: &Server, read: impl FnOnce(Take<'_>) -> Result<()>, maxmemory: u
                     format_size(maxmemory)
                 );
             }
-            Record::Library(code) => library(server, &code)
-                .and_then(|library| server.scripts.libraries.add(vec![library], true, false))
+            Record::Library(code) => library(&node.server, &code)
+                .and_then(|library| node.server.scripts.libraries.add(vec![library], true, false))
                 .map_err(|error| anyhow!("a library of functions: {}", error.text()))?,
             Record::Module(name) if search::RDB_MODULES.contains(&name.as_str()) => {
                 tracing::warn!("{}", search::NOT_IN_FILES)

@@ -8,7 +8,7 @@ use crate::cluster::failover::tenures::Source;
 use crate::config::Setting;
 use crate::journal;
 use crate::slot::SlotSet;
-use crate::state::{Saved, Server};
+use crate::state::{NodeHandle, Saved};
 use anyhow::{Context, Result, ensure};
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -18,6 +18,9 @@ use std::time::Instant;
 
 pub(super) const BUFFER_BYTES: usize = 256 << 10;
 pub(super) const NO_KEYS: &str = "the node is neither an owner nor a filled standby";
+
+/// Called repeatedly while a file is written. Its error cancels the file.
+pub(super) type Check<'a> = &'a dyn Fn() -> Result<()>;
 
 /// What a snapshot has.
 #[derive(Clone, Copy)]
@@ -30,27 +33,27 @@ pub(super) enum Content<'a> {
 
 /// Saves it under a name in the node's directory. An error of `check` cancels that.
 pub(super) fn save(
-    server: &Server,
+    node: &NodeHandle,
     name: &str,
     content: Content<'_>,
-    check: &dyn Fn() -> Result<()>,
+    check: Check<'_>,
 ) -> Result<(Summary, Saved)> {
-    let (directory, began) = (directory::of(server)?, Instant::now());
-    let _writing = server.saves.writing.lock().unwrap_or_else(PoisonError::into_inner);
+    let (directory, began) = (directory::of(node)?, Instant::now());
+    let _writing = node.saves.writing.lock().unwrap_or_else(PoisonError::into_inner);
     let path = directory.join(name);
     let save = || {
         let draft = directory::draft(directory, name)?;
-        let written = write_file(server, &draft.file, content, check)?;
+        let written = write_file(node, &draft.file, content, check)?;
         if name == LATEST {
             kept::make_way(directory, &written.0.note)?;
         }
         watermark::clear(&path);
         draft.commit()?;
-        if server.process.is_server() {
+        if node.server.process.is_server() {
             watermark::set(&path, written.0.unix_ms);
             named::publish(&path, &written.0);
         }
-        *server.saves.newest.lock() = Note::read(&written.0.note).map(|note| note.provenance);
+        *node.saves.newest.lock() = Note::read(&written.0.note).map(|note| note.provenance);
         anyhow::Ok(written)
     };
     let (summary, saved) = save().with_context(|| format!("cannot save {}", path.display()))?;
@@ -64,7 +67,7 @@ pub(super) fn drain(
     reader: &mut journal::Reader,
     block: &mut Vec<u8>,
     writer: &mut Writer<impl Write>,
-    check: &dyn Fn() -> Result<()>,
+    check: Check<'_>,
 ) -> Result<()> {
     loop {
         check()?;
@@ -77,23 +80,23 @@ pub(super) fn drain(
 }
 
 /// Fails if the store has a part of a script's writes.
-pub(super) fn check_whole(server: &Server) -> Result<()> {
-    let is_torn = server.saves.is_torn.load(Relaxed);
+pub(super) fn check_whole(node: &NodeHandle) -> Result<()> {
+    let is_torn = node.saves.is_torn.load(Relaxed);
     ensure!(!is_torn, "the stop has interrupted a script that had written");
     Ok(())
 }
 
 pub(super) fn write_file(
-    server: &Server,
+    node: &NodeHandle,
     file: &File,
     content: Content<'_>,
-    check: &dyn Fn() -> Result<()>,
+    check: Check<'_>,
 ) -> Result<(Summary, Saved)> {
     let out = BufWriter::with_capacity(BUFFER_BYTES, file);
-    let mut writer = Writer::new(out, server.config.is_yes(Setting::Compression))?;
+    let mut writer = Writer::new(out, node.server.config.is_yes(Setting::Compression))?;
     let slots = if let Content::Slots(slots, _) = content { slots.clone() } else { SlotSet::all() };
-    let store = server.store.as_ref().context("a coordinator has no keys")?;
-    let now = || server.now_us() / 1000;
+    let store = &node.store;
+    let now = || node.server.now_us() / 1000;
     let check = || {
         crate::stats::progress::note("saving a snapshot");
         check()
@@ -102,24 +105,24 @@ pub(super) fn write_file(
     let mut drain = |reader: &mut journal::Reader| drain(reader, &mut block, &mut writer, &check);
     let mut reader = journal::Reader::new(store.clone(), slots.clone());
     while reader.fill(now()) {
-        server.saves.set_visited(reader.visited());
+        node.saves.set_visited(reader.visited());
         drain(&mut reader)?;
     }
     drain(&mut reader)?;
     // Counted before the end, so that no change passes as saved that is not.
-    let changes = server.change_count(&store.lock_none(0, now()));
-    let copied = server.replication.copied.blocking_lock();
-    let view = reader.end_with(|| server.replication.estate.view());
+    let changes = node.server.change_count(&store.lock_none(0, now()));
+    let copied = node.replication.copied.blocking_lock();
+    let view = reader.end_with(|| node.replication.estate.view());
     drop(copied);
     let note = match content {
         Content::Slots(_, note) => note.to_vec(),
         Content::Estate => {
-            note::join(&note::pieces(server, &view, Source::Snapshot).context(NO_KEYS)?)
+            note::join(&note::pieces(&node.server, &view, Source::Snapshot).context(NO_KEYS)?)
         }
     };
     let slots = Note::read(&note).map_or(slots, |note| note.slots());
-    check_whole(server)?;
-    let (unix_ms, libraries) = (now(), server.scripts.libraries.notices());
+    check_whole(node)?;
+    let (unix_ms, libraries) = (now(), node.server.scripts.libraries.notices());
     let (used_memory, maxmemory) = (store.budget.used() as u64, store.budget.limit());
     let keys = store.lock_none(0, unix_ms).keys_of(&slots);
     drain(&mut reader)?;

@@ -7,7 +7,7 @@ use crate::dump::aof::RedisFiles;
 use crate::filesystem::create_directory;
 use crate::logging::{self, LEVELS};
 use crate::membership::ClusterKey;
-use crate::server::Server;
+use crate::state::NodeHandle;
 use crate::tools::import::read_appended;
 use crate::{acl, command, persistence};
 use anyhow::{Context, Error, Result, bail};
@@ -199,9 +199,9 @@ pub(super) fn dump() -> Option<&'static RedisFiles> {
 }
 
 /// Loads those files into a lone node, or that of a server on its own, if it is due. A file that was put back comes first.
-pub(super) fn load_dump(server: &Server) -> Result<()> {
-    persistence::load_pending(server)?;
-    dump().map_or(Ok(()), |files| persistence::load_redis_files_once(server, files, read_appended))
+pub(super) fn load_dump(node: &NodeHandle) -> Result<()> {
+    persistence::load_pending(node)?;
+    dump().map_or(Ok(()), |files| persistence::load_redis_files_once(node, files, read_appended))
 }
 
 /// The `pidfile`, which is removed when this is dropped.

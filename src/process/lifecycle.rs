@@ -33,7 +33,7 @@ pub(super) fn run(
     let is_cut_short = serve(plan, &members[0], &mut signals, reread, systemd);
     // Without this thread, the members stop all the same.
     drop(std::thread::Builder::new().spawn(move || signals.exit_if_interrupted()));
-    let at_stop = members[0].server.saves.at_stop();
+    let at_stop = members[0].server.at_stop();
     logging::note_exit();
     let (mut is_well, mut is_kept) = (true, true);
     // The coordinator is stopped first, because its requests in flight still need the nodes.

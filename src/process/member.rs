@@ -248,7 +248,7 @@ impl<'a> Starter<'a> {
         if self.plan.is_cluster && !why.is_empty() {
             server.default_maxmemory.get_or_init(|| why);
         }
-        snapshots::open(&server, member)?;
+        snapshots::open(&server.node_with(&store), member)?;
         let (controls, shared) = (Arc::<Controls>::default(), server.clone());
         let mut running =
             server::start_on(self.workers_for(&server)?, server, listeners, move |worker, _| {

@@ -130,7 +130,8 @@ async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>) {
         sleep((server.started.elapsed() / 50).clamp(CHECK_INTERVAL, PROTECTION_INTERVAL)).await;
     }
     reconnected(coordinator, cluster).await;
-    if let Some(node) = nodes.iter().find(|node| has_all_slots(node)).cloned() {
+    if let Some(node) = nodes.iter().find(|node| has_all_slots(node)).and_then(Server::node_handle)
+    {
         let loaded = spawn_blocking(move || file::load_dump(&node)).await;
         if let Err(error) = loaded.map_err(anyhow::Error::from).flatten() {
             tracing::error!("{error:#}");
@@ -139,7 +140,7 @@ async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>) {
         }
     }
     functions_known(server).await;
-    let files = nodes[0].saves.directory().zip(file::dump());
+    let files = nodes[0].node().and_then(|node| node.saves.directory()).zip(file::dump());
     if files.is_some_and(|(directory, files)| persistence::is_due(directory, files)) {
         tracing::warn!(
             "the files of Redis are not loaded, as other machines have joined: `larder import` does that"

@@ -7,10 +7,9 @@ use crate::config::{Config, Misuse, Setting};
 use crate::persistence;
 use crate::server::{Running, Server};
 use crate::slot::SlotSet;
-use crate::state::AtStop;
+use crate::state::{AtStop, NodeHandle};
 use anyhow::{Result, bail};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 /// The directories of `up --fixed` are named by slots, since the order of its nodes depends on their ports.
 const SLOTS: &str = "slots-";
@@ -48,24 +47,24 @@ fn check_layout(root: &Path, own: Option<&str>) -> Result<()> {
 }
 
 /// Prepares a node whose workers have not started.
-pub(super) fn open(server: &Arc<Server>, member: &Member) -> Result<()> {
-    let inner = member.subdirectory.as_ref();
+pub(super) fn open(node: &NodeHandle, member: &Member) -> Result<()> {
+    let (server, inner) = (&node.server, member.subdirectory.as_ref());
     let Some(path) = directory(&server.config) else {
-        return persistence::open_without_directory(server);
+        return persistence::open_without_directory(node);
     };
     check_layout(&path, inner.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
     match (server.member(), inner) {
-        (Some(_), _) => persistence::open(server, &inner.map_or(path.clone(), |it| path.join(it))),
+        (Some(_), _) => persistence::open(node, &inner.map_or(path.clone(), |it| path.join(it))),
         (None, Some(_)) => {
             // Until `restore_fixed`.
             server.begin_pause(u64::MAX, true, 0);
             Ok(())
         }
         (None, None) => {
-            persistence::open(server, &path)?;
-            let log = persistence::load_alone(server)?;
-            super::file::load_dump(server)?;
-            persistence::serve_alone(server, log)
+            persistence::open(node, &path)?;
+            let log = persistence::load_alone(node)?;
+            super::file::load_dump(node)?;
+            persistence::serve_alone(node, log)
         }
     }
 }
@@ -90,13 +89,14 @@ pub(super) fn restore_fixed(nodes: &[Running], addrs: &[String]) -> Result<()> {
             );
         }
     }
+    let nodes: Vec<_> = nodes.iter().filter_map(|node| node.server.node_handle()).collect();
     let mut logs = Vec::new();
     for (node, path) in nodes.iter().zip(&paths) {
-        persistence::open(&node.server, path)?;
-        logs.push(persistence::load_alone(&node.server)?);
+        persistence::open(node, path)?;
+        logs.push(persistence::load_alone(node)?);
     }
     for (node, log) in nodes.iter().zip(logs) {
-        persistence::serve_alone(&node.server, log)?;
+        persistence::serve_alone(node, log)?;
         node.server.end_pause();
     }
     Ok(())
@@ -106,7 +106,7 @@ pub(super) fn restore_fixed(nodes: &[Running], addrs: &[String]) -> Result<()> {
 pub(super) fn note_signal(server: &Server, options: Setting) {
     let options = server.config.text_of(options);
     let is_given = |word: &str| options.split(' ').any(|given| given.eq_ignore_ascii_case(word));
-    server.saves.set_at_stop(AtStop::of(is_given));
+    server.set_at_stop(AtStop::of(is_given));
 }
 
 /// Stops a server. A node then saves the keys that it still has, unless its log has them, or it or the whole
@@ -114,15 +114,16 @@ pub(super) fn note_signal(server: &Server, options: Setting) {
 pub(super) fn stop(running: Running, process: AtStop) -> bool {
     let server = running.server.clone();
     if process == AtStop::NoSave {
-        server.saves.set_at_stop(process);
+        server.set_at_stop(process);
     }
     server.stop();
     running.join();
-    let saves = server.saves.directory().is_some() && server.saves.at_stop() != AtStop::NoSave;
-    let saves = !persistence::finish_log(&server) && saves;
+    let Some(node) = server.node_handle() else { return !server.has_failed() };
+    let saves = node.saves.directory().is_some() && server.at_stop() != AtStop::NoSave;
+    let saves = !persistence::finish_log(&node) && saves;
     let save = || match server.member() {
-        Some(_) => persistence::save_stranded(&server),
-        None => persistence::save_final(&server, SlotSet::all(), &[]).map(drop),
+        Some(_) => persistence::save_stranded(&node),
+        None => persistence::save_final(&node, SlotSet::all(), &[]).map(drop),
     };
     if saves && let Err(error) = save() {
         tracing::error!("{error:#}; there is no final snapshot");

@@ -15,11 +15,11 @@ use super::pace::Pace;
 use crate::cluster::{ELECTION_MAX_MS, Member};
 use crate::journal::{Reader, frame};
 use crate::slot::SlotSet;
-use crate::state::Server;
+use crate::state::NodeHandle;
 use crate::state::durability::replication::{Keeper, Kind, Outflow, Phase, Verdict, next_position};
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use backlog::{Backlog, Claim};
 use line::{Line, Offer, Start};
 use std::convert::Infallible;
@@ -71,7 +71,7 @@ pub(crate) enum Report {
 
 /// A stream. If it is dropped, the output that waits for it is never sent.
 pub(crate) struct Sender {
-    server: Arc<Server>,
+    node: NodeHandle,
     outflow: Arc<Outflow>,
     verdict: Verdict,
     retained: Option<Retained>,
@@ -81,18 +81,18 @@ pub(crate) struct Sender {
 impl Sender {
     /// Begins a stream to a standby.
     pub(crate) fn start(
-        server: &Arc<Server>,
+        node: &NodeHandle,
         stream: u64,
         to: Member,
         (reversal, earlier): (Option<Reversal>, Option<Retained>),
         report: impl Fn(Report) + Send + 'static,
     ) -> Self {
-        let outflow = server.replication.begin_sending(stream);
+        let outflow = node.replication.begin_sending(stream);
         let (running, ended) = oneshot::channel();
         let (retained, claim) = Retained::new();
         let report = parking_lot::Mutex::new(report);
         let report = Box::new(move |news: Report| (*report.lock())(news));
-        let task = Arc::new(Task { server: server.clone(), outflow: outflow.clone(), to, report });
+        let task = Arc::new(Task { node: node.clone(), outflow: outflow.clone(), to, report });
         let own = task.clone();
         let run = move || match Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime.block_on(own.run((ended, claim), reversal, earlier)),
@@ -102,7 +102,7 @@ impl Sender {
             task.stall(&error.into());
         }
         let (verdict, retained) = (Verdict::Lost, Some(retained));
-        Sender { server: server.clone(), outflow, verdict, retained, _running: running }
+        Sender { node: node.clone(), outflow, verdict, retained, _running: running }
     }
 
     /// Releases the output: a table has revoked the stream, and left the slots with this node.
@@ -119,12 +119,12 @@ impl Sender {
 
 impl Drop for Sender {
     fn drop(&mut self) {
-        self.server.replication.end_sending(&self.outflow, self.verdict);
+        self.node.replication.end_sending(&self.outflow, self.verdict);
     }
 }
 
 struct Task {
-    server: Arc<Server>,
+    node: NodeHandle,
     outflow: Arc<Outflow>,
     to: Member,
     report: Box<dyn Fn(Report) + Send + Sync>,
@@ -150,7 +150,7 @@ impl Task {
             let Err(error) = self.send(&mut backlog, reversal).await;
             self.stall(&error);
             backlog.take_if(|it| it.reach().is_none());
-            backlog.iter().for_each(|it| it.suspend(&self.server));
+            backlog.iter().for_each(|it| it.suspend(&self.node.server));
             self.watch_lease().await;
         };
         tokio::select! {
@@ -161,19 +161,19 @@ impl Task {
         self.outflow.rounds.mark_all_keys();
         let keep = async {
             if let Some(backlog) = backlog {
-                backlog.suspend(&self.server);
+                backlog.suspend(&self.node.server);
                 backlog.await_claim(claim).await;
             }
         };
         let aftermath = async {
             sleep(AFTERMATH).await;
             // The lease of a node that has sealed may last longer, and its standby's snapshot counts as exact.
-            let is_sealed = || self.server.member().is_some_and(|it| it.stop.is_sealed());
-            while is_sealed() && !self.server.is_stopping() {
+            let is_sealed = || self.node.server.member().is_some_and(|it| it.stop.is_sealed());
+            while is_sealed() && !self.node.server.is_stopping() {
                 sleep(LAPSE_CHECK).await;
             }
-            if !self.server.is_stopping() {
-                self.server.replication.end_holding(&self.outflow);
+            if !self.node.server.is_stopping() {
+                self.node.replication.end_holding(&self.outflow);
             }
         };
         tokio::join!(keep, aftermath);
@@ -182,7 +182,7 @@ impl Task {
     fn stall(&self, error: &anyhow::Error) {
         // The backlog may overflow, so all output must wait.
         self.outflow.rounds.mark_all_keys();
-        self.server.replication.enter(self.outflow.number, Phase::Stalled);
+        self.node.replication.enter(self.outflow.number, Phase::Stalled);
         (self.report)(Report::Stalled(format!("{error:#}")));
     }
 
@@ -191,12 +191,12 @@ impl Task {
         let mut lapse = Duration::ZERO;
         loop {
             sleep(LAPSE_CHECK).await;
-            let has_lease = self.server.member().is_some_and(|cluster| cluster.has_lease());
+            let has_lease = self.node.server.member().is_some_and(|cluster| cluster.has_lease());
             lapse = if has_lease { Duration::ZERO } else { lapse + LAPSE_CHECK };
             if lapse >= TRANSACTION_LAPSE_MAX {
-                self.server.ledger.close_holding_links();
+                self.node.ledger.close_holding_links();
             }
-            if lapse >= LAPSE_MAX || !has_lease && self.server.lacks_quorum() {
+            if lapse >= LAPSE_MAX || !has_lease && self.node.server.lacks_quorum() {
                 self.outflow.give_up();
             }
         }
@@ -208,13 +208,12 @@ impl Task {
         kept: &mut Option<Backlog>,
         reversal: Option<Reversal>,
     ) -> Result<Infallible> {
-        let (server, replication) = (&*self.server, &self.server.replication);
-        let store = server.store.clone().context("this server has no keys")?;
+        let (node, replication) = (&self.node, &self.node.replication);
         let offer = Offer {
             reverses: reversal.as_ref().map(|reversal| reversal.stream),
             continues: kept.as_ref().and_then(|it| Some((it.confirmed.first_stream, it.reach()?))),
         };
-        let (ref mut line, start) = Line::open(server, &self.outflow, &self.to, offer).await?;
+        let (ref mut line, start) = Line::open(node, &self.outflow, &self.to, offer).await?;
         let backlog = match (start, kept.take(), reversal) {
             (Start::From(rounds), Some(mut backlog), _) => {
                 tracing::info!(
@@ -226,14 +225,14 @@ impl Task {
             }
             (Start::Kept, _, Some(reversal)) => Backlog::new(reversal.changes, self.outflow.number),
             (Start::Empty, ..) => {
-                Backlog::new(Reader::new(store, SlotSet::all()), self.outflow.number)
+                Backlog::new(Reader::new(node.store.clone(), SlotSet::all()), self.outflow.number)
             }
             _ => bail!("it has kept keys that this node cannot continue"),
         };
         let backlog = kept.insert(backlog);
         backlog.journal.mark_changes(self.outflow.rounds.clone());
         replication.enter(self.outflow.number, Phase::Filling);
-        server.notes.kinds().values().for_each(|kind| kind.note_all(server));
+        node.notes.kinds().values().for_each(|kind| kind.note_all(node));
         if start == Start::Empty {
             self.fill(backlog, line).await?;
         }
@@ -242,7 +241,7 @@ impl Task {
             self.send_round(backlog, line, frame::PARTIAL).await?;
         }
         replication.begin_holding(Keeper::Standby, &self.outflow);
-        backlog.note_filled(server);
+        backlog.note_filled(&node.server);
         self.send_round(backlog, line, frame::COMPLETE).await?;
         replication.enter(self.outflow.number, Phase::InSync);
         (self.report)(Report::InSync);
@@ -254,9 +253,9 @@ impl Task {
 
     /// If this node has halted for a switchover, keeps its store as it is, and returns the number of its changes.
     fn stand_still(&self) -> Option<u64> {
-        let cluster = self.server.member().filter(|cluster| cluster.is_halted.load(SeqCst))?;
+        let cluster = self.node.server.member().filter(|cluster| cluster.is_halted.load(SeqCst))?;
         // Copies of moving slots may still arrive, and come back with the standby's own changes.
-        let store = self.server.store.as_ref().filter(|_| cluster.imports.slots().is_empty())?;
+        let store = cluster.imports.slots().is_empty().then_some(&self.node.store)?;
         let now = now_us() / 1000;
         store.budget.horizon.set(HALT_HOLD, Some(Hold { until: 0, lapses_at: now + HALT_HOLD_MS }));
         Some(store.lock_all(0, now).stats().changes)
@@ -268,7 +267,7 @@ impl Task {
             let mut pauses = false;
             for _ in 0..STEPS_MAX {
                 has_more = backlog.journal.fill(now_us() / 1000);
-                pauses = pace.is_pause_due(&self.server.stats, Instant::now());
+                pauses = pace.is_pause_due(&self.node.server.stats, Instant::now());
                 if pauses || !has_more {
                     break;
                 }
@@ -286,15 +285,15 @@ impl Task {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
         let (round, mut notes, position) = backlog.journal.cut(|| {
             self.outflow.cut().map(|(round, mut notes)| {
-                self.server.completions.end_round(&mut notes);
+                self.node.completions.end_round(&mut notes);
                 (round, notes, next_position())
             })
         })?;
-        if self.server.saves.is_torn.load(SeqCst) {
+        if self.node.saves.is_torn.load(SeqCst) {
             // The round has a part of a script. An error would revoke the standby, which must take over instead.
             std::future::pending::<()>().await;
         }
-        if self.outflow.rounds.changed() >= round && self.server.replication.has_tenures() {
+        if self.outflow.rounds.changed() >= round && self.node.replication.has_tenures() {
             frame::note(&mut notes, Kind::Position as u8, &position.to_le_bytes());
         }
         let end = |out: &mut Vec<u8>| {
@@ -303,10 +302,10 @@ impl Task {
         };
         backlog.send(line, end).await?;
         if let Some(changes) = changes {
-            *self.server.replication.delivered.lock() = Some((self.outflow.number, changes));
+            *self.node.replication.delivered.lock() = Some((self.outflow.number, changes));
         }
         self.outflow.acknowledge(round);
-        self.server.replication.count_applied(self.outflow.number, backlog.journal.visited());
+        self.node.replication.count_applied(self.outflow.number, backlog.journal.visited());
         Ok(())
     }
 }

@@ -425,14 +425,16 @@ fn start_runner<'a, S: Service>(
     match found.runner {
         // In a cluster, the service knows the standbys.
         Runner::Wait if !is_member => {
-            let log = server.log.clone();
-            let count = move |is_for_disks| replicas::count_alone(log.clone(), is_for_disks);
+            let log = server.node().map(|node| node.log.clone());
+            let is_wanted = server.wants_log.clone();
+            let count = move |syncs| replicas::count_alone(log.clone(), is_wanted.clone(), syncs);
             call.wait_for_replicas((found, args), count)
         }
         Runner::EditSettings | Runner::EditUsers if is_member => edit_metadata(call, found, args),
         Runner::Flush => flush::drop_indexes(call, found, args),
-        Runner::Save if command::can_save(server) => {
-            saving::wait(server, (&call.session.client, call.replies), call.stats, found);
+        Runner::Save => {
+            let node = server.node().filter(|node| command::can_save(node))?;
+            saving::wait(node, (&call.session.client, call.replies), call.stats, found);
             Some(Outcome::UnderWay)
         }
         Runner::Export if server.store.is_some() => Some(call.export(args, None)),

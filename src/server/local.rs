@@ -3,7 +3,7 @@
 use crate::command::{Found, Lock, Route, Runner, flag};
 use crate::resp::Args;
 use crate::state::durability::replication::{Keeper, Outflow};
-use crate::state::{Exposure, Server};
+use crate::state::{Exposure, NodeHandle, Server};
 use crate::stats::WorkerStats;
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::sync::Arc;
@@ -23,15 +23,15 @@ impl LocalNodes {
     #[inline(always)]
     pub(crate) fn all(&self) -> &[LocalNode] {
         self.all.get_or_init(|| {
-            let own = self.server.store.is_some().then(|| self.server.clone());
-            let node = |(index, server): (usize, Arc<Server>)| LocalNode {
-                stats: server.stats.shared(self.worker).clone(),
-                server,
+            let node = |(index, handle): (usize, NodeHandle)| LocalNode {
+                stats: handle.server.stats.shared(self.worker).clone(),
+                handle,
                 bit: 1 << (index % 8),
                 uncounted: Cell::default(),
                 outflows: Default::default(),
             };
-            own.into_iter().chain(self.server.local_nodes()).enumerate().map(node).collect()
+            let members = std::iter::once(self.server.clone()).chain(self.server.local_nodes());
+            members.filter_map(|it| it.node_handle()).enumerate().map(node).collect()
         })
     }
 
@@ -48,7 +48,7 @@ impl LocalNodes {
                 if own.count == count { ns } else { ns / count * own.count },
                 own.failed,
             );
-            last = Some(&*node.server);
+            last = Some(&*node.handle.server);
         }
         last
     }
@@ -62,7 +62,7 @@ struct Uncounted {
 }
 
 pub(crate) struct LocalNode {
-    pub(crate) server: Arc<Server>,
+    pub(crate) handle: NodeHandle,
     /// The counters that it shares with the coordinator.
     pub(crate) stats: Arc<WorkerStats>,
     /// See [`Exposure::nodes`].
@@ -83,7 +83,7 @@ impl LocalNode {
     /// Returns the rounds of a keeper, if output waits for them.
     #[inline]
     pub(super) fn awaited(&self, keeper: Keeper) -> Option<Ref<'_, Arc<Outflow>>> {
-        let (known, replication) = (&self.outflows[keeper as usize], &self.server.replication);
+        let (known, replication) = (&self.outflows[keeper as usize], &self.handle.replication);
         if !replication.is_holding_for(keeper) {
             return None;
         }
@@ -109,22 +109,22 @@ impl LocalNode {
         hash: u64,
         was_protected: bool,
     ) -> u8 {
-        let server = &*self.server;
-        let reveals = match &server.store {
-            Some(_) if found.row.is_plain_read() && found.is_single_key => !self.is_confirmed(hash),
-            Some(store) if found.row.is_plain_read() => {
-                let args = args();
+        let node = &self.handle;
+        let reveals = match found.row.is_plain_read() {
+            true if found.is_single_key => !self.is_confirmed(hash),
+            true => {
+                let (args, store) = (args(), &node.store);
                 !found.row.keys.positions(args).all(|at| self.is_confirmed(store.hash(args.at(at))))
             }
             // These would make the reads behind them wait for writes of other keys.
-            _ if found.runner == Runner::TxnStep => match args().at(3) {
+            false if found.runner == Runner::TxnStep => match args().at(3) {
                 b"REGISTER" | b"CONFIRM" => return 0,
                 _ => true,
             },
-            _ => may_reveal(found),
+            false => may_reveal(found),
         };
-        let needs_standby = server.config.min_replicas_to_write() > 0
-            && (was_protected || server.replication.is_protected())
+        let needs_standby = node.server.config.min_replicas_to_write() > 0
+            && (was_protected || node.replication.is_protected())
             && may_write(found);
         (u8::from(reveals) * Exposure::READS) | (u8::from(needs_standby) * Exposure::WRITES)
     }

@@ -5,13 +5,13 @@ use super::timers::sleep;
 use crate::cluster::ClusterHandle;
 use crate::command::{Copies, Found, NO_LOG, ReplicaWait, has_standby_log, is_logging};
 use crate::resp::{Args, Error, Output, Reply};
-use crate::state::{Client, Ended, Log, Server, Ticket};
+use crate::state::{Client, Ended, Log, NodeHandle, Server, Ticket};
 use crate::stats::{WorkerStats, now_us};
 use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// Pause before the standbys are checked again.
@@ -87,22 +87,28 @@ pub(super) fn wait<F: Future<Output = Option<Copies>> + 'static>(
     true
 }
 
-/// Counts at a server outside a cluster.
-pub(super) async fn count_alone(log: Arc<Log>, is_for_disks: bool) -> Option<Copies> {
-    let is_synced = is_for_disks && log.sync().await;
-    log.is_wanted.load(Relaxed).then_some(Copies { log: is_synced, standby: false })
+/// Counts at a server outside a cluster. A coordinator has no `log`.
+pub(super) async fn count_alone(
+    log: Option<Arc<Log>>,
+    is_wanted: Arc<AtomicBool>,
+    is_for_disks: bool,
+) -> Option<Copies> {
+    let is_synced = match log {
+        Some(log) if is_for_disks => log.sync().await,
+        _ => false,
+    };
+    is_wanted.load(Relaxed).then_some(Copies { log: is_synced, standby: false })
 }
 
-pub(crate) async fn count_at_member(server: Arc<Server>, is_for_disks: bool) -> Option<Copies> {
-    let server = &*server;
-    let replication = &server.replication;
+pub(crate) async fn count_at_member(node: NodeHandle, is_for_disks: bool) -> Option<Copies> {
+    let (server, replication) = (&*node.server, &node.replication);
     if !is_for_disks {
         let standby = replication.is_protected() && replication.flush().await;
         return Some(Copies { log: false, standby });
     }
     replication.demand_sync();
     let standby = async { has_standby_log(server) && replication.flush().await };
-    let (log, standby) = tokio::join!(server.log.sync(), standby);
+    let (log, standby) = tokio::join!(node.log.sync(), standby);
     (standby || is_logging(server)).then_some(Copies { log, standby })
 }
 

@@ -3,7 +3,7 @@
 use super::replies::Replies;
 use crate::command::Found;
 use crate::resp::{Error, Output, Reply};
-use crate::state::{Client, Server};
+use crate::state::{Client, NodeState};
 use crate::stats::WorkerStats;
 use crate::task::spawn_local;
 use std::cell::RefCell;
@@ -13,13 +13,13 @@ use tokio::sync::oneshot;
 
 /// Requests a save, and replies when it has ended.
 pub(super) fn wait(
-    server: &Server,
+    node: &NodeState,
     (client, replies): (&Arc<Client>, &Rc<RefCell<Replies>>),
     stats: &Arc<WorkerStats>,
     found: Found,
 ) {
     let (sender, receiver) = oneshot::channel();
-    server.saves.request(Some(sender));
+    node.saves.request(Some(sender));
     client.note_command(found.id);
     client.connection_state.note_work(true);
     let place = replies.borrow_mut().reserve(0, true);

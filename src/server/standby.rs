@@ -11,9 +11,8 @@ use crate::logging::is_exiting;
 use crate::net::{StdStream, Stream};
 use crate::resp::{Args, Error, parse_int};
 use crate::state::durability::replication::{Copied, Kind, Noted, Phase, Position};
-use crate::state::{Server, Session};
+use crate::state::{NodeHandle, NodeState, Server, Session};
 use crate::stats::{now_us, progress};
-use crate::store::Store;
 use anyhow::{Context, Result, ensure};
 use inlet::{Inlet, Pulse};
 use std::collections::BTreeMap;
@@ -59,22 +58,24 @@ impl Inflow {
                 "ERR unknown version of the journal: upgrade the standby first",
             ));
         }
-        let is_accepted = server.replication.accept(inflow.number, inflow.shift_ms);
+        let accept = |node: &NodeState| node.replication.accept(inflow.number, inflow.shift_ms);
+        let is_accepted = server.node().is_some_and(accept);
         is_accepted.then_some(inflow).ok_or(Error::new("TRYAGAIN This stream is not expected"))
     }
 
     /// Takes over a connection whose replies are all sent. It is no client any more.
     pub(super) fn start(self, server: Arc<Server>, stream: Stream, session: Session) {
         session.end(&server);
+        let Some(node) = server.node_handle() else { return };
         let started = stream.unregister().and_then(|socket| {
             std::thread::Builder::new().name("standby".to_owned()).spawn(move || {
-                let Err(error) = self.run(&server, socket);
+                let Err(error) = self.run(&node, socket);
                 let is_expected =
                     server.is_stopping() || is_exiting() || error.is::<inlet::OwnerHasClosed>();
-                if server.replication.is_receiving(self.number) && !is_expected {
+                if node.replication.is_receiving(self.number) && !is_expected {
                     tracing::warn!(stream = self.number, "the owner's stream has ended: {error:#}");
                 }
-                server.replication.enter(self.number, Phase::Stalled);
+                node.replication.enter(self.number, Phase::Stalled);
             })
         });
         if let Err(error) = started {
@@ -82,15 +83,13 @@ impl Inflow {
         }
     }
 
-    fn run(self, server: &Server, socket: StdStream) -> Result<Infallible> {
-        let store = server.store.as_ref().context("this server has no keys")?;
-        inlet::serve(server, self.number, socket, |inlet, pulse| {
-            let replay = Replay::new(server).shifted(self.shift_ms);
-            let kinds = server.notes.kinds();
+    fn run(self, node: &NodeHandle, socket: StdStream) -> Result<Infallible> {
+        inlet::serve(node, self.number, socket, |inlet, pulse| {
+            let replay = Replay::new(node).shifted(self.shift_ms);
+            let kinds = node.notes.kinds();
             let mut standby = Standby {
                 inflow: self,
-                server,
-                store,
+                node,
                 pulse,
                 replay,
                 kinds,
@@ -99,7 +98,7 @@ impl Inflow {
             };
             let ended = standby.follow(inlet);
             // Its own hold ends with it.
-            server.replication.hold_copy(self.number, true);
+            node.replication.hold_copy(self.number, true);
             ended
         })
     }
@@ -107,11 +106,10 @@ impl Inflow {
 
 struct Standby<'a> {
     inflow: Inflow,
-    server: &'a Server,
-    store: &'a Store,
+    node: &'a NodeHandle,
     pulse: &'a Pulse,
     replay: Replay,
-    kinds: BTreeMap<u8, Arc<dyn Noted<Server>>>,
+    kinds: BTreeMap<u8, Arc<dyn Noted<NodeHandle>>>,
     /// How much memory the store may use.
     bytes_max: u64,
     /// The log must be synced before the round is acknowledged.
@@ -121,28 +119,28 @@ struct Standby<'a> {
 impl Standby<'_> {
     /// Keeps what the owner need not send again, and removes the rest. Returns the position, if the copy goes on.
     fn begin(&mut self, inlet: &mut Inlet<'_>) -> Result<Option<Position>> {
-        let (server, Inflow { number, reverses, continues, .. }) = (self.server, self.inflow);
+        let (node, Inflow { number, reverses, continues, .. }) = (self.node, self.inflow);
         let (mut has_keys, mut kept) = (false, None);
         self.change(|standby, copied| {
-            standby.store.budget.keep_all(true);
-            server.replication.hold_copy(number, true);
+            node.store.budget.keep_all(true);
+            node.replication.hold_copy(number, true);
             let is_continued = |at: &Position| {
                 continues.is_some_and(|[first, least, most]| {
                     first == at.first_stream && (least..=most).contains(&at.rounds)
                 })
             };
-            let is_spoilt = server.replication.take_spoilt();
+            let is_spoilt = node.replication.take_spoilt();
             kept = copied.position.take().filter(|at| is_continued(at) && !is_spoilt);
-            let mut keyspace = standby.store.lock_all(0, now_us() / 1000);
-            let delivered = server.replication.delivered.lock().take();
+            let mut keyspace = node.store.lock_all(0, now_us() / 1000);
+            let delivered = node.replication.delivered.lock().take();
             has_keys = reverses
                 .is_some_and(|stream| delivered == Some((stream, keyspace.stats().changes)));
-            server.replication.estate.follow(has_keys || kept.is_some());
+            node.replication.estate.follow(has_keys || kept.is_some());
             if !has_keys && kept.is_none() {
                 keyspace.try_flush(None);
             }
             drop(keyspace);
-            standby.kinds.values().for_each(|kind| kind.reset(server));
+            standby.kinds.values().for_each(|kind| kind.reset(node));
             copied.position = kept;
             Ok(())
         })?;
@@ -154,7 +152,7 @@ impl Standby<'_> {
     }
 
     fn follow(&mut self, inlet: &mut Inlet<'_>) -> Result<Infallible> {
-        let (server, Inflow { number, shift_ms, .. }) = (self.server, self.inflow);
+        let (node, Inflow { number, shift_ms, .. }) = (self.node, self.inflow);
         let kept = self.begin(inlet)?;
         let first = kept.unwrap_or(Position { first_stream: number, rounds: 0 });
         let (mut at, mut is_filled, mut is_in_sync) = (first, kept.is_some(), false);
@@ -180,7 +178,7 @@ impl Standby<'_> {
             }
             self.change(|standby, copied| {
                 copied.position = None;
-                let before = standby.store.budget.used() as u64;
+                let before = node.store.budget.used() as u64;
                 round
                     .drain(..)
                     .try_for_each(|(kind, content)| standby.apply(kind, inlet.get(content)))?;
@@ -188,64 +186,63 @@ impl Standby<'_> {
                 copied.clock_lag = clock_lag.unwrap_or_default();
                 standby.check_room(before, is_in_sync)?;
                 copied.position = is_filled.then_some(at);
-                server.replication.estate.end_round(is_filled);
+                node.replication.estate.end_round(is_filled);
                 Ok(())
             })?;
             bytes = 0;
             inlet.forget();
             if clock_lag.is_some() {
                 // A fill must not outrun the disk, and the log must have all of it before a table calls it in sync.
-                let logged =
-                    server.log.settled(std::mem::take(&mut self.needs_sync) || !is_in_sync);
+                let logged = node.log.settled(std::mem::take(&mut self.needs_sync) || !is_in_sync);
                 self.pulse.work();
                 let is_logged = runtime.block_on(logged);
                 self.pulse.rest();
                 ensure!(is_logged, "the standby cannot write its log");
             }
             if kind == frame::COMPLETE && !std::mem::replace(&mut is_in_sync, true) {
-                server.replication.hold_copy(number, false);
-                server.replication.enter(number, Phase::InSync);
+                node.replication.hold_copy(number, false);
+                node.replication.enter(number, Phase::InSync);
             }
             if clock_lag.is_some() {
                 inlet.send(&[frame::APPLIED])?;
-                server.replication.count_applied(number, 0);
+                node.replication.count_applied(number, 0);
             }
         }
     }
 
     /// Changes the store, unless the stream is closed. The store counts as incomplete until `change` says otherwise.
     fn change(&mut self, change: impl FnOnce(&mut Self, &mut Copied) -> Result<()>) -> Result<()> {
-        let (server, number) = (self.server, self.inflow.number);
-        let mut copied = server.replication.copied.blocking_lock();
-        ensure!(server.replication.is_receiving(number), inlet::CLOSED);
+        let (node, number) = (self.node, self.inflow.number);
+        let mut copied = node.replication.copied.blocking_lock();
+        ensure!(node.replication.is_receiving(number), inlet::CLOSED);
         copied.complete = None;
         let changed = change(self, &mut copied);
         if changed.is_err() {
-            server.replication.estate.end_round(false);
+            node.replication.estate.end_round(false);
         }
         self.pulse.rest();
-        ensure!(server.replication.is_receiving(number), inlet::CLOSED);
+        ensure!(node.replication.is_receiving(number), inlet::CLOSED);
         changed
     }
 
     fn apply(&mut self, kind: u8, content: &[u8]) -> Result<()> {
         self.pulse.work();
         if kind == frame::RECORDS {
-            ensure!(self.replay.apply(self.server, content)? == 0, NO_ROOM);
+            ensure!(self.replay.apply(&self.node.server, content)? == 0, NO_ROOM);
             return Ok(());
         }
         let (&kind, note) = content.split_first().ok_or(Damaged)?;
-        self.server.replication.estate.receive(kind, note);
+        self.node.replication.estate.receive(kind, note);
         self.needs_sync |= kind == Kind::Sync as u8;
         if kind == Kind::Sync as u8 || kind == Kind::Position as u8 {
             return Ok(());
         }
-        Ok(self.kinds.get(&kind).ok_or(Damaged)?.apply(self.server, note)?)
+        Ok(self.kinds.get(&kind).ok_or(Damaged)?.apply(self.node, note)?)
     }
 
     /// Returns by how many bytes the store may grow, unless it is too large already.
     fn room(&mut self) -> Option<u64> {
-        let (limit, used) = (self.store.budget.limit(), self.store.budget.used() as u64);
+        let (limit, used) = (self.node.store.budget.limit(), self.node.store.budget.used() as u64);
         let headroom = (limit / HEADROOM_PART).max(HEADROOM_MIN);
         self.bytes_max = match limit {
             0 => u64::MAX,
@@ -258,17 +255,18 @@ impl Standby<'_> {
     /// Checks the memory after a round, `before` which the store took so many bytes.
     fn check_room(&mut self, before: u64, is_in_sync: bool) -> Result<()> {
         // What was flushed or removed may not be freed yet.
-        while self.room().is_none() && self.store.tick(now_us() / 1000, true) {}
-        let limit = self.store.budget.limit();
+        while self.room().is_none() && self.node.store.tick(now_us() / 1000, true) {}
+        let store = &self.node.store;
+        let limit = store.budget.limit();
         if limit > 0 {
             // The owner's clients wait for a standby in sync, so that only makes up for the last round while it can.
             let is_patient = !is_in_sync || self.room().is_none();
             let bytes = if is_patient { limit } else { limit.max(before) };
             // With `compression no`, the owner may still have compressed values.
-            if self.store.budget.used() as u64 / 33 * 32 > limit {
+            if store.budget.used() as u64 / 33 * 32 > limit {
                 self.replay.expect_compressed();
             }
-            self.store.compress_to(bytes, is_patient, now_us() / 1000, progress::note_compressing);
+            store.compress_to(bytes, is_patient, now_us() / 1000, progress::note_compressing);
         }
         self.room().map(drop).context(NO_ROOM)
     }

@@ -49,7 +49,7 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Option<Balancer>) 
         if server.pause.is_over(server.now_us() / 1000) {
             server.end_pause();
         }
-        server.intake.end_silent(&server.config, &server.pause);
+        server.node().inspect(|node| node.intake.end_silent(&server.config, &server.pause));
         // Messages may have been pushed since, or the limit lowered.
         server.evict_clients();
         if round % 5 == 0 {
@@ -117,7 +117,8 @@ fn is_idle_stranger(client: &Client, now: u64) -> bool {
 /// Frees expired keys when they are due, evicts after the limit was lowered, does deferred work of the store, and
 /// offers blocked clients the fill leases that have ended, and the elements that nobody has popped.
 pub(super) async fn maintain_store(server: Arc<Server>) {
-    let Some(store) = server.store.clone() else { return };
+    let Some(node) = server.node() else { return };
+    let store = &node.store;
     let (mut used, mut is_sampled) = (0, Instant::now());
     let mut idle = interval(Duration::from_millis(IDLE_TICK_MS));
     loop {
@@ -135,11 +136,11 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
         let more = server.timed(Event::ExpireCycle, || store.tick(now, active));
         server.stats.expire_cycle_ns.fetch_add(cycle.elapsed().as_nanos() as u64, Relaxed);
         server.tracking.send_invalidations();
-        server.waiters.delegated.sweep(&server.replication, now);
-        server.completions.sweep(&server.replication, now);
-        store.fills.visit_vacant(|db, key| server.waiters.offer_fill(&store, now, db, key));
+        server.waiters.delegated.sweep(&node.replication, now);
+        node.completions.sweep(&node.replication, now);
+        store.fills.visit_vacant(|db, key| server.waiters.offer_fill(store, now, db, key));
         if !server.waiters.is_empty() {
-            server.waiters.offer_again(&store, now, Instant::now());
+            server.waiters.offer_again(store, now, Instant::now());
         }
         let before = std::mem::replace(&mut used, store.budget.used());
         let longest = if used == before { IDLE_TICK_MS } else { TICK_MS };

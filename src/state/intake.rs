@@ -15,9 +15,8 @@ use std::time::{Duration, Instant};
 
 pub(crate) const NO_INTAKE: Error = Error::new("NOIMPORT this import is not under way at the node");
 
-#[derive(Default)]
 pub(crate) struct Intake {
-    store: Option<Arc<Store>>,
+    store: Arc<Store>,
     /// Whether there is an importer. Each request checks this.
     is_on: AtomicBool,
     importer: Mutex<Option<Importer>>,
@@ -34,7 +33,7 @@ pub(crate) struct Importer {
     pub(crate) time: u64,
     /// Whether it has announced a write to all keys. A coordinator sends these unchanged, without a token.
     pub(crate) is_flushing: bool,
-    _insistence: Option<Insistence>,
+    _insistence: Insistence,
 }
 
 /// A large value that arrives in pieces.
@@ -47,8 +46,9 @@ pub(crate) struct Arriving {
 }
 
 impl Intake {
-    pub(super) fn new(store: Option<Arc<Store>>) -> Self {
-        Intake { store, ..Intake::default() }
+    pub(super) fn new(store: Arc<Store>) -> Self {
+        let (is_on, importer, arriving) = Default::default();
+        Intake { store, is_on, importer, arriving }
     }
 
     #[inline(always)]
@@ -67,8 +67,10 @@ impl Intake {
             return Err(Error::new("ERR another import is under way"));
         }
         let (token, heard) = (token.to_vec(), Instant::now());
-        self.store.iter().filter(|_| importer.is_none()).for_each(|it| it.budget.begin_receiving());
-        let _insistence = self.store.as_ref().map(|store| store.compression.insist());
+        if importer.is_none() {
+            self.store.budget.begin_receiving();
+        }
+        let _insistence = self.store.compression.insist();
         *importer = Some(Importer {
             token,
             lease,
@@ -102,17 +104,17 @@ impl Intake {
 
     /// Tells the store when CLIENT PAUSE ends, unless an import keeps its keys for longer.
     pub(super) fn pause_store(&self, pause: &Pause) {
-        if let (None, Some(store)) = (&*self.importer.lock(), &self.store) {
-            store.budget.pause_until(pause.until());
+        let importer = self.importer.lock();
+        if importer.is_none() {
+            self.store.budget.pause_until(pause.until());
         }
     }
 
     fn keep_keys(&self) {
-        if let Some(store) = &self.store {
-            store.budget.pause_until(u64::MAX);
-            if store.budget.policy() != Policy::NoEviction {
-                store.budget.configure(store.budget.limit(), Policy::NoEviction);
-            }
+        let budget = &self.store.budget;
+        budget.pause_until(u64::MAX);
+        if budget.policy() != Policy::NoEviction {
+            budget.configure(budget.limit(), Policy::NoEviction);
         }
     }
 
@@ -144,11 +146,9 @@ impl Intake {
             return false;
         }
         self.is_on.store(false, Relaxed);
-        if let Some(store) = &self.store {
-            store.budget.end_receiving();
-            store.budget.pause_until(pause.until());
-            config.apply_to(store);
-        }
+        self.store.budget.end_receiving();
+        self.store.budget.pause_until(pause.until());
+        config.apply_to(&self.store);
         *self.arriving.lock() = None;
         true
     }

@@ -63,7 +63,7 @@ impl Process<Server> {
 
     /// Returns whether its nodes have directories for snapshots.
     pub(crate) fn saves(&self) -> bool {
-        self.nodes().iter().any(|node| node.saves.directory().is_some())
+        self.nodes().iter().filter_map(|it| it.node()).any(|node| node.saves.directory().is_some())
     }
 
     pub(crate) fn have_nodes_ended(&self) -> bool {
@@ -134,7 +134,7 @@ impl Server {
 
     /// Returns whether no election or takeover is to be expected, so that requests would wait in vain.
     pub(crate) fn lacks_quorum(&self) -> bool {
-        let coordinator = self.local_coordinator.get().map_or(self, Arc::as_ref);
+        let coordinator = self.local_coordinator().map_or(self, Arc::as_ref);
         coordinator.cluster_handle().is_some_and(|it| it.lacks_quorum.load(Relaxed))
     }
 
@@ -187,6 +187,17 @@ impl Server {
             && self.phase() != Phase::Serving
     }
 
+    pub(crate) fn at_stop(&self) -> AtStop {
+        *self.at_stop.lock()
+    }
+
+    /// Records the option of a stop. A later stop without one does not take it back.
+    pub(crate) fn set_at_stop(&self, at_stop: AtStop) {
+        if at_stop != AtStop::Default {
+            *self.at_stop.lock() = at_stop;
+        }
+    }
+
     /// Begins to save the nodes of `server` or `up`, or to hand their keys to other processes, after which all members
     /// stop. Returns false if this is not the coordinator of such nodes, or nothing is to be kept.
     pub(crate) fn stop_with_nodes(&self, is_forced: bool) -> bool {
@@ -194,10 +205,10 @@ impl Server {
         let has_nodes = self.role == Role::Coordinator && !process.nodes().is_empty();
         let Some(cluster) = self.cluster_handle().filter(|_| has_nodes) else { return false };
         if deferred::abandon() {
-            self.saves.set_at_stop(AtStop::NoSave);
+            self.set_at_stop(AtStop::NoSave);
         }
         let has_others = process.has_others_in(cluster);
-        let keeps = (process.saves() || has_others) && self.saves.at_stop() != AtStop::NoSave;
+        let keeps = (process.saves() || has_others) && self.at_stop() != AtStop::NoSave;
         if keeps {
             process.is_closing.store(process.is_server() && !has_others, SeqCst);
             cluster.stop.order(is_forced, true);

@@ -36,7 +36,7 @@ impl Session {
 impl Server {
     /// Returns the coordinator of this process, if this is a node of `larder server`.
     pub(crate) fn own_coordinator(&self) -> Option<&Server> {
-        self.local_coordinator.get().filter(|_| self.process.is_server()).map(Arc::as_ref)
+        self.local_coordinator().filter(|_| self.process.is_server()).map(Arc::as_ref)
     }
 
     /// Returns the nodes of this process that are no standbys, if this is the coordinator of `larder server`.

@@ -195,8 +195,10 @@ pub(crate) fn end(
         }
     })?;
     // The reply waits for the standby and the logs, so the last owner keeps its keys until they have the ticket.
-    cx.server.note_tickets(false);
-    cx.server.reply_durably(cx.session);
+    if let Some(node) = cx.server.node() {
+        node.note_tickets(&cluster.imports, false);
+        node.reply_durably(cx.session);
+    }
     reply.ok();
     Ok(())
 }
@@ -210,7 +212,7 @@ pub(crate) fn copied(
     if !member(cx)?.imports.is_open(cx.session.client.id, &SlotSet::default()) {
         return Err(NOT_COPIED);
     }
-    cx.server.reply_durably(cx.session);
+    cx.server.node().inspect(|node| node.reply_durably(cx.session));
     flushed(cx, args, reply)
 }
 

@@ -18,28 +18,28 @@ pub(crate) fn intake(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (server, token) = (cx.server, args.at(2));
+    let (server, node, token) = (cx.server, cx.server.node().ok_or(NO_INTAKE)?, args.at(2));
     match args.len() {
         6 if args.is(3, "BEGIN") => {
             let lease = Duration::from_millis(number(args.at(4))?).min(LEASE_MAX);
-            server.intake.begin(token, lease, number(args.at(5))?)?;
+            node.intake.begin(token, lease, number(args.at(5))?)?;
             // Blocked clients would pop what is imported.
             server.clients.end_waits();
         }
         5 if args.is(3, "RENEW") => {
             let time = number(args.at(4))?;
-            server.intake.renew(token, |importer| importer.time = time)?;
+            node.intake.renew(token, |importer| importer.time = time)?;
         }
         4 if args.is(3, "FLUSH") || args.is(3, "FLUSHED") => {
-            server.intake.renew(token, |importer| importer.is_flushing = args.is(3, "FLUSH"))?;
+            node.intake.renew(token, |importer| importer.is_flushing = args.is(3, "FLUSH"))?;
         }
         4 if args.is(3, "END") => {
-            let store = server.store.as_ref();
-            let tolerance = store.map_or(0, |it| it.budget.tolerance(it.compression.saved()));
-            let excess = store.map_or(0, |it| it.budget.excess(0));
-            server.intake.end(&server.config, &server.pause, token)?;
+            let budget = &node.store.budget;
+            let tolerance = budget.tolerance(node.store.compression.saved());
+            let excess = budget.excess(0);
+            node.intake.end(&server.config, &server.pause, token)?;
             // The last writes may have exceeded the limit, so that keys are evicted now.
-            let evicts = store.is_some_and(|it| it.budget.policy() != Policy::NoEviction);
+            let evicts = budget.policy() != Policy::NoEviction;
             if excess > if evicts { 0 } else { tolerance } {
                 return Err(Error::OOM);
             }
@@ -64,7 +64,8 @@ pub(crate) fn piece(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (intake, key, pieces) = (&cx.server.intake, args.at(2), number(args.at(3))?);
+    let (key, pieces) = (args.at(2), number(args.at(3))?);
+    let intake = &cx.server.node().ok_or(NO_INTAKE)?.intake;
     let store = cx.keyspace.store().filter(|_| intake.is_on()).ok_or(NO_INTAKE)?;
     let last = match args.len() {
         6 if args.is(5, "MORE") || args.is(5, "PART") => None,

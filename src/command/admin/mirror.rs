@@ -25,8 +25,8 @@ pub(in crate::command) fn mirror(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let steps = positive(args.at(2))?;
-    if let Some(store) = cx.server.store.as_ref().filter(|_| !cx.session.in_script) {
-        let mut current = cx.server.mirror.lock();
+    if let Some(node) = cx.server.node().filter(|_| !cx.session.in_script) {
+        let (store, mut current) = (&node.store, node.mirror.lock());
         if let Some(reader) = current.take() {
             check(index, cx.server, store, reader).map_err(|error| format!("ERR {error}"))?;
         }
@@ -46,7 +46,7 @@ fn check(
     mut reader: Reader,
 ) -> anyhow::Result<()> {
     let copy = Arc::new(Store::new(0, Policy::NoEviction));
-    let (mut replay, mut block) = (Replay::of(index, server, Some(copy.clone())), Vec::new());
+    let (mut replay, mut block) = (Replay::of(index, server, copy.clone()), Vec::new());
     while reader.fill(now_us() / 1000) {}
     reader.end();
     while reader.read(&mut block)? {

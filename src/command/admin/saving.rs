@@ -4,15 +4,15 @@ use crate::command::row::Context;
 use crate::config::Setting;
 use crate::config::file::manual_snapshot;
 use crate::resp::{Args, Error, Reply};
-use crate::state::Server;
+use crate::state::NodeState;
 
 const NO_DIRECTORY: Error = Error::new(
     "ERR this cache keeps nothing on disk: start its servers with --dir, or its nodes with --snapshot-dir",
 );
 
-/// Returns whether a server is a node that has a place for a snapshot.
-pub(crate) fn can_save(server: &Server) -> bool {
-    server.saves.directory().is_some() || server.store.is_some() && manual_snapshot().is_some()
+/// Returns whether a node has a place for a snapshot.
+pub(crate) fn can_save(node: &NodeState) -> bool {
+    node.saves.directory().is_some() || manual_snapshot().is_some()
 }
 
 /// If the node can save, the client waits in `server/saving.rs` instead.
@@ -29,10 +29,7 @@ pub(crate) fn bgsave(
     if args.len() > 1 && !may_wait {
         return Err(Error::SYNTAX);
     }
-    if !can_save(cx.server) {
-        return Err(NO_DIRECTORY);
-    }
-    let saves = &cx.server.saves;
+    let saves = &cx.server.node().filter(|node| can_save(node)).ok_or(NO_DIRECTORY)?.saves;
     let is_in_progress = saves.status().is_in_progress();
     if is_in_progress && !may_wait {
         return Err(Error::new("ERR Background save already in progress"));
@@ -50,17 +47,16 @@ pub(crate) fn bgrewriteaof(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if cx.server.config.number_of(Setting::Appendonly) == 0 {
-        return Err(Error::new("ERR there is no log to rewrite, as appendonly is off"));
-    }
-    let is_in_progress = cx.server.log.update(|status| {
+    let node = cx.server.node().filter(|_| cx.server.config.number_of(Setting::Appendonly) != 0);
+    let node = node.ok_or(Error::new("ERR there is no log to rewrite, as appendonly is off"))?;
+    let is_in_progress = node.log.update(|status| {
         status.rewriting_since.is_some()
             || std::mem::replace(&mut status.is_rewrite_requested, true)
     });
     if is_in_progress {
         return Err(Error::new("ERR Background append only file rewriting already in progress"));
     }
-    cx.server.log.changed.notify_one();
+    node.log.changed.notify_one();
     reply.simple(match cx.session.in_exec {
         true => "Background append only file rewriting scheduled",
         false => "Background append only file rewriting started",

@@ -39,8 +39,8 @@ pub(crate) fn flushall(
     let _flushing = Flushing::note(cx, crate::store::DbSet::MAX)?;
     cx.keyspace.try_flush(None);
     // As in Redis, so that a crash does not bring the keys back.
-    if !cx.server.save_rules().is_empty() {
-        cx.server.saves.request(None);
+    if let Some(node) = cx.server.node().filter(|_| !cx.server.save_rules().is_empty()) {
+        node.saves.request(None);
     }
     reply.ok();
     Ok(())
@@ -270,7 +270,7 @@ pub(crate) fn shutdown(
     if is_busy && !given("NOSAVE") {
         return Err(running.busy());
     }
-    cx.server.saves.set_at_stop(AtStop::of(given));
+    cx.server.set_at_stop(AtStop::of(given));
     tracing::info!(client = cx.session.client.addr, "SHUTDOWN: stopping");
     // A cluster node hands over its slots first. While a script takes too long, it cannot: the script has locked all
     // keys, and has changed only a part of those that it wants to.

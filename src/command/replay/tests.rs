@@ -35,6 +35,10 @@ impl Node {
         String::from_utf8_lossy(out.as_bytes()).trim_end().to_owned()
     }
 
+    fn replay(&self) -> Replay {
+        Replay::new(&self.server.node_with(&self.store))
+    }
+
     fn filled_reader(&self) -> Reader {
         let mut reader = Reader::new(self.store.clone(), SlotSet::all());
         while reader.fill(now_us() / 1000) {}
@@ -64,7 +68,7 @@ fn a_walk_under_writes_misses_no_change_and_repeats_none() {
                 from.run(&format!("DEL {prefix}{}", random.u32(..24_000)));
             }
         }
-        assert_eq!(Replay::new(&to.server).apply(&to.server, &round(&mut reader)), Ok(0));
+        assert_eq!(to.replay().apply(&to.server, &round(&mut reader)), Ok(0));
         for get in (0..8000).map(|key| format!("GET {prefix}{key}")) {
             assert_eq!(from.run(&get), to.run(&get), "{get}");
         }
@@ -77,7 +81,7 @@ fn a_copy_outlives_its_deadline_until_the_journal_has_passed_it() {
     for line in ["SET kept v EX 100", "SET gone v EX 100", "HSETEX hash EX 100 FIELDS 1 f v"] {
         from.run(line);
     }
-    let (mut reader, mut replay) = (from.filled_reader(), Replay::new(&to.server));
+    let (mut reader, mut replay) = (from.filled_reader(), to.replay());
     replay.apply(&to.server, &round(&mut reader)).unwrap();
     from.run("PERSIST kept");
     from.run("HPERSIST hash FIELDS 1 f");
@@ -93,7 +97,7 @@ fn a_copy_outlives_its_deadline_until_the_journal_has_passed_it() {
 fn an_evicted_copy_does_not_return_as_a_fragment() {
     let [mut from, mut to] = Node::pair();
     from.run("HSET hash a 1");
-    let (mut reader, mut replay) = (from.filled_reader(), Replay::new(&to.server));
+    let (mut reader, mut replay) = (from.filled_reader(), to.replay());
     replay.apply(&to.server, &round(&mut reader)).unwrap();
     assert_eq!(to.run("DEL hash"), ":1");
     from.run("HSET hash b 2");
@@ -111,10 +115,8 @@ fn deadlines_are_shifted_and_ids_are_not() {
         from.run(&format!("HSETEX hash PXAT {at} FIELDS 1 new v"));
         from.run(&format!("PEXPIREAT stream {at}"));
         from.run("XADD stream * f v");
-        let receiver = Some(Receiver::new(to.store.clone(), shift_ms));
-        Replay { receiver, ..Replay::new(&to.server) }
-            .apply(&to.server, &round(&mut reader))
-            .unwrap();
+        let receiver = Receiver::new(to.store.clone(), shift_ms);
+        Replay { receiver, ..to.replay() }.apply(&to.server, &round(&mut reader)).unwrap();
         let at = at as i64 + shift_ms;
         assert_eq!(to.run("HPEXPIRETIME hash FIELDS 2 old new"), format!("*2\r\n:{at}\r\n:{at}"));
         assert_eq!(to.run("PEXPIRETIME stream"), format!(":{at}"));
@@ -133,7 +135,7 @@ fn of_a_large_value_that_is_overwritten_only_the_last_one_waits() {
     }
     let blocks = round(&mut reader);
     assert!(blocks.len() < 210_000, "one for each database");
-    assert_eq!(Replay::new(&to.server).apply(&to.server, &blocks), Ok(0));
+    assert_eq!(to.replay().apply(&to.server, &blocks), Ok(0));
     assert_eq!(to.run("STRLEN key"), ":100002");
 }
 
@@ -176,7 +178,7 @@ fn damaged_records_cause_no_panic() {
         let mut blocks = blocks.clone();
         let at = random.usize(..blocks.len());
         blocks[at] = random.u8(..);
-        Replay::new(&to.server).apply(&to.server, &blocks).is_err()
+        to.replay().apply(&to.server, &blocks).is_err()
     };
     assert!((0..5000).filter(&mut is_refused).count() > 1000);
 }

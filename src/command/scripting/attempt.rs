@@ -44,8 +44,9 @@ impl Attempt {
         if cx.session.in_exec {
             return None;
         }
+
         let may_return = cx.session.trial == Trial::Running && !fence.has_all();
-        if !may_return && !cx.server.ledger.is_in_use() && excludes_transactions(cx) {
+        if !may_return && !cx.server.node()?.ledger.is_in_use() && excludes_transactions(cx) {
             return None;
         }
         let (log, used) = Default::default();
@@ -83,9 +84,9 @@ impl Attempt {
             // Otherwise the command is refused.
             return if self.may_return { Err(Obstacle::OtherNodes) } else { Ok(()) };
         }
-        if cx.server.ledger.is_in_use() {
+        if let Some(node) = cx.server.node().filter(|node| node.ledger.is_in_use()) {
             self.used.insert(slot);
-            if cx.server.ledger.is_locked(slot) {
+            if node.ledger.is_locked(slot) {
                 return Err(Obstacle::Locked(Slots::These(std::mem::take(&mut self.used))));
             }
         }
@@ -135,12 +136,12 @@ impl Attempt {
         self.log.undo(cx.keyspace);
         drop(self.tentative);
         cx.ready.clear();
-        let Obstacle::Locked(slots) = obstacle else {
+        let (Obstacle::Locked(slots), Some(node)) = (obstacle, cx.server.node()) else {
             cx.session.trial = Trial::Returned;
             cx.session.repeats_script = cx.session.is_local();
             return UNDONE;
         };
-        match cx.server.ledger.pass(&cx.session.client, slots, &cx.server.config) {
+        match node.ledger.pass(&cx.session.client, slots, &cx.server.config) {
             Ok(SlotAccess::Locked) => {}
             Ok(SlotAccess::Free | SlotAccess::Turn) => cx.session.client.wake(),
             Err(error) => return error,
@@ -154,7 +155,7 @@ impl Attempt {
 /// script has ended.
 fn excludes_transactions(cx: &mut Context<'_, '_>) -> bool {
     cx.keyspace.include_all();
-    !cx.server.ledger.is_any_locked()
+    cx.server.node().is_none_or(|node| !node.ledger.is_any_locked())
 }
 
 /// Returns whether a command needs more than its keys and the channels of this node.

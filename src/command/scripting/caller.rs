@@ -103,7 +103,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         }
         let read_only = rules::check_start(spec, flags)?;
         if !read_only && !flags.has(Flags::UNDECLARED) {
-            cx.server.check_writable()?;
+            check_writable(cx.server)?;
         }
         if rules::needs_room(flags) && cx.keyspace.make_room(0).is_err() {
             return Err(Error::OOM);
@@ -283,7 +283,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         self.lock(spec, args);
         self.prepare(spec, args)?;
         if spec.has(flag::WRITE) && !self.has_written {
-            self.cx.server.check_writable()?;
+            check_writable(self.cx.server)?;
         }
         if spec.has(flag::DENYOOM) {
             self.cx.keyspace.db = self.cx.session.db();
@@ -359,18 +359,24 @@ impl Host for ScriptHost<'_, '_, '_> {
         // The coordinator stops first, and needs this worker for that.
         if is_busy
             && (server.is_stopping()
-                || server.local_coordinator.get().is_some_and(|it| it.is_stopping()))
+                || server.local_coordinator().is_some_and(|it| it.is_stopping()))
         {
-            server.saves.is_torn.fetch_or(self.has_written, Relaxed);
+            server.node().inspect(|it| _ = it.saves.is_torn.fetch_or(self.has_written, Relaxed));
             if let Some(coordinator) =
-                server.local_coordinator.get().filter(|_| self.has_written && !server.is_stopping())
+                server.local_coordinator().filter(|_| self.has_written && !server.is_stopping())
             {
                 // The node must neither serve nor hand over a part of the script's writes.
-                server.saves.set_at_stop(coordinator.saves.at_stop());
+                server.set_at_stop(coordinator.at_stop());
                 server.stop();
             }
             return true;
         }
         server.scripts.running.is_killed()
     }
+}
+
+/// Refuses the writes of a script if its node could not keep them.
+#[inline]
+fn check_writable(server: &Server) -> Result<(), Error> {
+    server.node().map_or(Ok(()), |node| node.check_writable(&server.config))
 }

@@ -93,7 +93,9 @@ pub(crate) async fn follow(router: Rc<Router>, server: Arc<Server>) {
             }
         }
         // A takeover must not undo the script that has published them.
-        if !news.messages.is_empty() && !server.replication.settled().await {
+        if let Some(node) = server.node().filter(|_| !news.messages.is_empty())
+            && !node.replication.settled().await
+        {
             continue;
         }
         for (number, message) in news.messages.into_iter().enumerate() {
@@ -423,7 +425,7 @@ impl Line {
             (self.server.clone(), Arc::downgrade(node), AtomicBool::new(false));
         let deliver = move |topic, body: &[u8]| {
             // Only the connection can hold messages back for a standby or a log, and no later one may overtake those.
-            if source.upgrade().is_none_or(|node| node.replication.is_holding()) {
+            if source.upgrade().is_none_or(|node| node.is_holding()) {
                 is_closed.store(true, Relaxed);
             }
             if is_closed.load(Relaxed) { None } else { forward(&server, topic, body) }

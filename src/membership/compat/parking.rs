@@ -6,7 +6,7 @@ use crate::cluster::{Claim, ClusterHandle, ClusterTable, SlotSet};
 use crate::membership::member_file::{await_flushes, count_keys};
 use crate::migration::transfer::Taken;
 use crate::persistence;
-use crate::server::Server;
+use crate::state::NodeHandle;
 use crate::task::spawn_blocking;
 use anyhow::{Context, Result};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ enum File {
 
 /// A node's part in a warm restart.
 pub(crate) struct Parking {
-    server: Arc<Server>,
+    node: NodeHandle,
     cluster: Arc<ClusterHandle>,
     file: File,
     /// Works on the file, and returns the number of its keys.
@@ -45,9 +45,9 @@ impl Parking {
     ///
     /// # Errors
     /// There is one, but it is damaged, or not that of a member.
-    pub(crate) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>) -> Result<Self> {
+    pub(crate) fn new(node: NodeHandle, cluster: Arc<ClusterHandle>) -> Result<Self> {
         let (mut file, mut keys) = (File::None, 0);
-        if let Some(directory) = server.saves.directory()
+        if let Some(directory) = node.saves.directory()
             && let Some(summary) = persistence::inspect_final(directory)?
             && persistence::Note::read(&summary.note).is_none()
         {
@@ -63,7 +63,7 @@ impl Parking {
         cluster.stop.set_parked(file != File::None);
         let keys = Arc::new(AtomicU64::new(keys));
         Ok(Parking {
-            server,
+            node,
             cluster,
             file,
             task: None,
@@ -112,7 +112,7 @@ impl Parking {
         let mut slots = SlotSet::default();
         taken.iter().for_each(|(run, _)| slots.insert(run.clone()));
         self.served.iter().for_each(|claim| self.cluster.imports.keep(&slots, claim.epoch));
-        self.is_due = self.server.saves.directory().is_some();
+        self.is_due = self.node.saves.directory().is_some();
         slots
     }
 
@@ -126,24 +126,19 @@ impl Parking {
         match (self.file, Claim::of(table, id)) {
             (File::Found(claim), Some(valid)) if claim == valid => {
                 self.cluster.imports.keep(&table.parked_slots(id), claim.epoch);
-                self.begin(
-                    File::Loading(claim),
-                    |server| Ok(persistence::load_final(server)?.keys),
-                );
+                self.begin(File::Loading(claim), |node| Ok(persistence::load_final(node)?.keys));
             }
             (File::Found(claim), _) => {
                 warn_of_void(self.keys.load(SeqCst), claim.why_void(table, id));
-                self.begin(File::Retiring, |server| {
-                    persistence::set_final_aside(server).map(|()| 0)
-                });
+                self.begin(File::Retiring, |node| persistence::set_final_aside(node).map(|()| 0));
             }
             (File::Saved(claim), valid) if Some(claim) != valid => self.retire(),
             (File::None, Some(claim)) if self.is_due && self.served == Some(claim) => {
                 self.is_due = false;
                 let (slots, keys) = (table.parked_slots(id), self.keys.clone());
-                self.begin(File::Saving(claim), move |server| {
-                    await_flushes(server);
-                    save(server, slots, &serde_json::to_vec(&claim)?, &keys)?;
+                self.begin(File::Saving(claim), move |node| {
+                    await_flushes(&node.server);
+                    save(node, slots, &serde_json::to_vec(&claim)?, &keys)?;
                     Ok(keys.load(SeqCst))
                 });
             }
@@ -152,12 +147,16 @@ impl Parking {
     }
 
     fn retire(&mut self) {
-        self.begin(File::Retiring, |server| persistence::consume_final(server).map(|()| 0));
+        self.begin(File::Retiring, |node| persistence::consume_final(node).map(|()| 0));
     }
 
-    fn begin(&mut self, file: File, work: impl FnOnce(&Server) -> Result<u64> + Send + 'static) {
-        let server = self.server.clone();
-        (self.file, self.task) = (file, Some(spawn_blocking(move || work(&server))));
+    fn begin(
+        &mut self,
+        file: File,
+        work: impl FnOnce(&NodeHandle) -> Result<u64> + Send + 'static,
+    ) {
+        let node = self.node.clone();
+        (self.file, self.task) = (file, Some(spawn_blocking(move || work(&node))));
     }
 
     /// Waits until the work on the file has ended. Cancelling this call loses nothing.
@@ -173,7 +172,7 @@ impl Parking {
             (File::Loading(_), Err(error)) => {
                 // The slots stay parked for a while, so another start can still load it.
                 tracing::error!("{error}. The file is kept: move it away to start without it");
-                self.server.fail();
+                self.node.server.fail();
             }
             (File::Saving(claim), Err(error)) => {
                 self.failure = Some((claim, error));
@@ -200,11 +199,11 @@ impl Parking {
         };
         let is_saving = matches!(self.file, File::Saving(_));
         Readiness {
-            can_save: self.server.saves.directory().is_some(),
+            can_save: self.node.saves.directory().is_some(),
             epoch: table.epoch,
             is_saved,
             keys: self.keys.load(SeqCst),
-            saved_keys: if is_saving { self.server.saves.visited() } else { 0 },
+            saved_keys: if is_saving { self.node.saves.visited() } else { 0 },
             failure,
             is_ending: false,
         }
@@ -212,9 +211,9 @@ impl Parking {
 }
 
 /// Writes the file. `keys` gets their number before, and after.
-fn save(server: &Server, slots: SlotSet, note: &[u8], keys: &AtomicU64) -> Result<()> {
-    count_keys(server, &slots, keys);
-    keys.store(persistence::save_final(server, slots, note)?.keys, SeqCst);
+fn save(node: &NodeHandle, slots: SlotSet, note: &[u8], keys: &AtomicU64) -> Result<()> {
+    count_keys(node, &slots, keys);
+    keys.store(persistence::save_final(node, slots, note)?.keys, SeqCst);
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 use crate::cluster::failover::pairs::Heritage;
 use crate::cluster::{Epoch, SlotRuns};
 use crate::journal::Damaged;
-use crate::server::Server;
+use crate::state::NodeHandle;
 use crate::state::durability::replication::{Kind, Noted};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -24,20 +24,20 @@ pub(super) struct Bequest {
 }
 
 impl Bequest {
-    pub(super) fn register(server: &Server) -> Self {
+    pub(super) fn register(node: &NodeHandle) -> Self {
         let bequest = Bequest::default();
-        server.notes.register(Kind::Held, bequest.held.clone());
-        server.notes.register(Kind::Tickets, bequest.tickets.clone());
+        node.notes.register(Kind::Held, bequest.held.clone());
+        node.notes.register(Kind::Tickets, bequest.tickets.clone());
         bequest
     }
 
     /// Puts what has changed into the stream.
-    pub(super) fn note(&self, server: &Server, heritage: Heritage) {
-        server.note_tickets(false);
+    pub(super) fn note(&self, node: &NodeHandle, heritage: Heritage) {
+        node.server.member().inspect(|cluster| node.note_tickets(&cluster.imports, false));
         let is_new = *self.held.0.lock() != heritage;
         if is_new {
             *self.held.0.lock() = heritage;
-            self.held.note_all(server);
+            self.held.note_all(node);
         }
     }
 
@@ -54,32 +54,32 @@ impl Bequest {
     }
 }
 
-impl Noted<Server> for Held {
-    fn note_all(&self, server: &Server) {
+impl Noted<NodeHandle> for Held {
+    fn note_all(&self, node: &NodeHandle) {
         let heritage = self.0.lock();
-        server.replication.note(Kind::Held, &serde_json::to_vec(&*heritage).unwrap_or_default());
+        node.replication.note(Kind::Held, &serde_json::to_vec(&*heritage).unwrap_or_default());
     }
 
-    fn reset(&self, _: &Server) {
+    fn reset(&self, _: &NodeHandle) {
         *self.0.lock() = Heritage::default();
     }
 
-    fn apply(&self, _: &Server, note: &[u8]) -> Result<(), Damaged> {
+    fn apply(&self, _: &NodeHandle, note: &[u8]) -> Result<(), Damaged> {
         *self.0.lock() = serde_json::from_slice(note).map_err(|_| Damaged)?;
         Ok(())
     }
 }
 
-impl Noted<Server> for Tickets {
-    fn note_all(&self, server: &Server) {
-        server.note_tickets(true);
+impl Noted<NodeHandle> for Tickets {
+    fn note_all(&self, node: &NodeHandle) {
+        node.server.member().inspect(|cluster| node.note_tickets(&cluster.imports, true));
     }
 
-    fn reset(&self, _: &Server) {
+    fn reset(&self, _: &NodeHandle) {
         *self.0.lock() = None;
     }
 
-    fn apply(&self, _: &Server, note: &[u8]) -> Result<(), Damaged> {
+    fn apply(&self, _: &NodeHandle, note: &[u8]) -> Result<(), Damaged> {
         *self.0.lock() = Some(serde_json::from_slice(note).map_err(|_| Damaged)?);
         Ok(())
     }

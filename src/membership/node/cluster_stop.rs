@@ -56,11 +56,11 @@ impl Driver {
         };
         let is_saving = stage == Some(&Stage::Saving);
         Readiness {
-            can_save: self.server.saves.directory().is_some(),
+            can_save: self.node.saves.directory().is_some(),
             epoch: number.into(),
             is_saved,
             keys: if is_saved || is_saving { self.file.keys() } else { 0 },
-            saved_keys: if is_saving { self.server.saves.visited() } else { 0 },
+            saved_keys: if is_saving { self.node.saves.visited() } else { 0 },
             failure,
             is_ending: false,
         }

@@ -134,11 +134,11 @@ impl Driver {
         }
         let (running, ended) = oneshot::channel();
         work.copy = Some((Vote::Working, running));
-        let (server, table) = (self.server.clone(), table.clone());
+        let (node, table) = (self.node.clone(), table.clone());
         let copy = async move {
             tokio::select! {
                 _ = ended => Ok(Vote::Busy),
-                vote = copy(server, affected.names(), &outcome.change, &table) => vote,
+                vote = copy(node, affected.names(), &outcome.change, &table) => vote,
             }
         };
         self.colocation.tasks.spawn_blocking(move || {
@@ -183,13 +183,13 @@ impl Driver {
 
     /// Returns what its heartbeats say about the metadata.
     pub(super) fn holding(&self) -> Holding {
-        let (mut holding, budget) = (self.replica.holding(), &self.store.budget);
+        let (mut holding, budget) = (self.replica.holding(), &self.node.store.budget);
         let (survey, limit) = (&mut holding.survey, budget.limit());
         (survey.gathered, survey.bytes_max) = (self.colocation.gathered.clone(), limit);
         if let Some(work) = &self.colocation.work {
             let free = limit.saturating_sub(budget.used() as u64);
             // Compression holds a cache just below "nearly full", where chance would decide.
-            let is_compressing = self.store.compression.saved() > 0 && free < limit / 4;
+            let is_compressing = self.node.store.compression.saved() > 0 && free < limit / 4;
             // A full cache makes room for every new key, and would otherwise never get or lose a rule.
             let is_full_cache = budget.policy() != Policy::NoEviction
                 && (budget.is_nearly_full() || is_compressing);
@@ -204,7 +204,7 @@ impl Driver {
         if now < self.colocation.measure_ms || self.colocation.is_pending {
             return;
         }
-        let (rules, store) = (Rules::in_force(), self.store.clone());
+        let (rules, store) = (Rules::in_force(), self.node.store.clone());
         let is_own = |prefix: &&str| self.published.slots().has(Rules::slot_of_prefix(prefix));
         let own: Vec<String> = rules.automatic().filter(is_own).map(str::to_owned).collect();
         if own.is_empty() {

@@ -2,7 +2,7 @@
 
 use crate::cluster::failover::pairs::Disk;
 use crate::filesystem::deferred;
-use crate::server::Server;
+use crate::state::NodeHandle;
 use crate::task::spawn_blocking;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -27,12 +27,11 @@ pub(super) struct DiskHealth {
 }
 
 impl DiskHealth {
-    pub(super) fn check(&mut self, now_ms: u64, server: &Server) -> Disk {
-        let Some(directory) = server.saves.directory() else { return Disk::Good };
+    pub(super) fn check(&mut self, now_ms: u64, node: &NodeHandle) -> Disk {
+        let Some(directory) = node.saves.directory() else { return Disk::Good };
         if now_ms >= self.probe_from_ms && self.probe.as_ref().is_none_or(JoinHandle::is_finished) {
             self.probe_from_ms = now_ms + INTERVAL_MS;
-            let needed =
-                server.store.as_ref().map_or(0, |it| it.budget.used() as u64) + SPARE_BYTES;
+            let needed = node.store.budget.used() as u64 + SPARE_BYTES;
             let (directory, is_nearly_full) = (directory.to_owned(), self.is_nearly_full.clone());
             self.probe = Some(spawn_blocking(move || {
                 // Some file systems report no size at all.
@@ -41,7 +40,7 @@ impl DiskHealth {
                 is_nearly_full.store(free.is_some_and(|free| free < needed), Relaxed);
             }));
         }
-        if server.log.status().failure.is_some() || deferred::is_active() {
+        if node.log.status().failure.is_some() || deferred::is_active() {
             if now_ms >= self.failing_until_ms {
                 self.distrust_ms = (2 * self.distrust_ms).clamp(DISTRUST_MS, DISTRUST_MAX_MS);
             }

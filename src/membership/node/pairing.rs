@@ -7,7 +7,8 @@ use crate::cluster::{NodeAction, NodeId, SLOTS, SlotSet, now_ms};
 use crate::membership::steps::Step;
 use crate::node::inheritance;
 use crate::replication::standby::{Report, Retained, Reversal, Sender};
-use crate::server::{STANDBY_HAS_CLOSED, Server};
+use crate::server::STANDBY_HAS_CLOSED;
+use crate::state::NodeHandle;
 use crate::state::durability::replication::{Kind, Remains};
 use crate::stats::now_us;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -73,7 +74,7 @@ pub(super) struct Pairing {
 
 impl Pairing {
     /// `has_snapshot`: the node begins with a file.
-    pub(super) fn new(server: &Server, has_snapshot: bool) -> Self {
+    pub(super) fn new(node: &NodeHandle, has_snapshot: bool) -> Self {
         Pairing {
             duty: Duty::Idle,
             writer: if has_snapshot { Writer::Snapshot } else { Writer::Own },
@@ -82,7 +83,7 @@ impl Pairing {
             followed: None,
             closing: None,
             replicating: None,
-            bequest: Bequest::register(server),
+            bequest: Bequest::register(node),
             reversal: None,
             reversed_ms: 0,
             is_sealed_whole: false,
@@ -105,17 +106,16 @@ impl Pairing {
     }
 
     /// While this holds, the node takes no step.
-    pub(super) fn is_taking_over(&self, server: &Server) -> bool {
+    pub(super) fn is_taking_over(&self, node: &NodeHandle) -> bool {
         let is_reversing = self.sending.is_some() && now_ms() < self.reversed_ms;
-        self.closing.is_some() || (is_reversing && !server.replication.is_protected())
+        self.closing.is_some() || (is_reversing && !node.replication.is_protected())
     }
 
     /// Begins [`Step::Replicate`]. Returns whether it has to wait.
-    pub(super) fn replicate(&mut self, server: &Server) -> bool {
-        if (self.sending.is_some() || server.log.promised().is_some()) && self.replicating.is_none()
-        {
+    pub(super) fn replicate(&mut self, node: &NodeHandle) -> bool {
+        if (self.sending.is_some() || node.log.promised().is_some()) && self.replicating.is_none() {
             // A node whose disk has failed must still be able to hand its slots over.
-            let settled = server.settled();
+            let settled = node.settled();
             self.replicating = Some(crate::task::spawn(async { settled.await[0] }));
         }
         self.replicating.is_some()
@@ -145,8 +145,8 @@ impl Driver {
         let is_deposed =
             matches!((&before, &duty), (_, Duty::Receive { .. }) | (Duty::Send { .. }, Duty::Idle));
         if is_deposed && self.pairing.writer == Writer::Own {
-            self.server.replication.estate.disown();
-            inheritance::abdicate(&self.server);
+            self.node.replication.estate.disown();
+            inheritance::abdicate(&self.node);
         }
         let has_lost_keys = match before {
             _ if is_owner => false,
@@ -155,7 +155,7 @@ impl Driver {
             _ => matches!(before, Duty::Serve) && !self.published.slots().is_empty(),
         };
         if has_lost_keys {
-            self.server.completions.abdicate();
+            self.node.completions.abdicate();
         }
         let is_current = |of: u64| matches!(duty, Duty::Send { stream, .. } if stream == of);
         if let Some(sending) = self.pairing.sending.take_if(|it| !is_current(it.stream)) {
@@ -174,7 +174,7 @@ impl Driver {
         }
         self.pairing.backlog.take_if(|_| !is_owner);
         let table = self.lease.cluster_table();
-        self.server
+        self.node
             .replication
             .set_recorded(table.is_protected(self.cluster.id), table.has_tenures());
         match self.pairing.writer {
@@ -184,9 +184,9 @@ impl Driver {
                     && self.has_switched_over(from.id, of)
                 {
                     self.pairing.reversal =
-                        Some((from.id, Reversal::begin(self.store.clone(), of)));
+                        Some((from.id, Reversal::begin(self.node.store.clone(), of)));
                 }
-                self.pairing.closing = Some(crate::task::spawn(self.server.replication.close()));
+                self.pairing.closing = Some(crate::task::spawn(self.node.replication.close()));
                 self.pairing.writer = Writer::Closing(of);
             }
             _ => {}
@@ -236,7 +236,7 @@ impl Driver {
             (Writer::Snapshot, _) if self.file.is_busy() => {}
             (Writer::Snapshot, Duty::Load) => self.file.load(self.lease.brought()),
             (Writer::Snapshot, Duty::Discard(why)) => {
-                self.server.replication.estate.void(true);
+                self.node.replication.estate.void(true);
                 self.file.discard(why);
             }
             (Writer::Snapshot, Duty::Promote { .. }) => {
@@ -249,7 +249,7 @@ impl Driver {
                 self.set_followed(Some(from.id));
                 self.hide();
                 self.describe_estate();
-                self.server.replication.expect(stream);
+                self.node.replication.expect(stream);
             }
             (Writer::Dropped(_), Duty::Promote { .. }) => self.promote(self.has_chosen_copy()),
             (Writer::Own, Duty::Promote { .. }) => self.promote(false),
@@ -263,7 +263,7 @@ impl Driver {
                 self.pairing.reversed_ms = reversal.as_ref().map_or(0, |_| now_ms() + REVERSAL_MS);
                 let backlog = self.pairing.backlog.take().filter(|(of, _)| *of == to.id);
                 let (id, kept) = (to.id, (reversal, backlog.map(|(_, it)| it)));
-                let sender = Sender::start(&self.server, stream, to, kept, report);
+                let sender = Sender::start(&self.node, stream, to, kept, report);
                 self.pairing.sending = Some(Sending { stream, to: id, sender, reports });
             }
             _ => {}
@@ -273,17 +273,17 @@ impl Driver {
 
     /// Tells the files, and the authority, whose keys the store has.
     fn describe_estate(&mut self) {
-        let (server, provenance) = (&self.server, self.lease.provenance());
-        let estate = &server.replication.estate;
+        let (node, provenance) = (&self.node, self.lease.provenance());
+        let estate = &node.replication.estate;
         match (self.pairing.writer, &self.pairing.duty, provenance) {
             (Writer::Own, Duty::Serve | Duty::Send { .. }, Some(provenance)) => {
                 estate.own(provenance, || {
                     self.pairing.bequest.put(self.lease.heritage(), self.cluster.imports.tickets());
                     // Functions are in each file anyway, and coordinators send scripts again.
-                    let kinds = server.notes.kinds().into_iter();
+                    let kinds = node.notes.kinds().into_iter();
                     kinds
                         .filter(|it| it.0 != Kind::Libraries as u8)
-                        .for_each(|it| it.1.note_all(server));
+                        .for_each(|it| it.1.note_all(node));
                 });
             }
             (Writer::Stream(of), &Duty::Receive { stream, .. }, provenance) if of == stream => {
@@ -297,7 +297,7 @@ impl Driver {
     /// Returns whether the table has promoted this standby although it is behind, and it still has its copy.
     fn has_chosen_copy(&self) -> bool {
         let tenure = self.lease.cluster_table().tenure_of(self.cluster.id);
-        let copy = self.server.replication.estate.copy();
+        let copy = self.node.replication.estate.copy();
         tenure.zip(copy).is_some_and(|(it, copy)| it.is_behind() && it.heir_of == copy.basis)
     }
 
@@ -319,7 +319,7 @@ impl Driver {
     fn own_store(&mut self) {
         self.pairing.writer = Writer::Own;
         self.set_followed(None);
-        self.server.replication.release_copy();
+        self.node.replication.release_copy();
         self.cluster.stop.set_sealed(false);
     }
 
@@ -332,7 +332,7 @@ impl Driver {
             task.abort();
         }
         if let Writer::Stream(of) = pairing.writer {
-            pairing.closing = Some(crate::task::spawn(self.server.replication.close()));
+            pairing.closing = Some(crate::task::spawn(self.node.replication.close()));
             pairing.writer = Writer::Closing(of);
         }
     }
@@ -353,7 +353,7 @@ impl Driver {
             (Writer::Snapshot, _) => self.pairing.bequest.take(),
             _ => return None,
         };
-        inheritance::take_over(&self.server);
+        inheritance::take_over(&self.node);
         self.cluster.imports.restore(tickets.clone());
         // Other rules of `colocate` may give it the keys of any slot.
         let mut slots = if self.colocation.is_pending { SlotSet::all() } else { heritage.slots() };
@@ -365,14 +365,14 @@ impl Driver {
 
     /// Declares void all that the node has, as a former owner, as a standby, or from a snapshot.
     pub(super) fn forget_state(&mut self) {
-        self.server.replication.estate.void(false);
+        self.node.replication.estate.void(false);
         self.own_store();
         self.cluster.imports.close(0..SLOTS as u16, 0);
         (self.dirty, self.resting) = (SlotSet::all(), SlotSet::default());
         self.pairing.bequest.take();
         self.pairing.reversal = None;
-        inheritance::abdicate(&self.server);
-        self.server.ledger.thaw();
+        inheritance::abdicate(&self.node);
+        self.node.ledger.thaw();
     }
 
     /// Takes the owner's place. `is_whole` says whether the store has its state.
@@ -383,7 +383,7 @@ impl Driver {
             );
             self.forget_state();
         }
-        let (is_standby, estate) = (!self.pairing.has_snapshot(), &self.server.replication.estate);
+        let (is_standby, estate) = (!self.pairing.has_snapshot(), &self.node.replication.estate);
         let age_s = (now_us() / 1000).saturating_sub(estate.changed_unix_ms()) / 1000;
         if is_whole
             && self
@@ -396,16 +396,16 @@ impl Driver {
                 age_s,
                 "no exact copy of its keys is left: this node goes on with the newest, which may lack the last writes"
             );
-            self.server.saves.note_recovery(age_s);
+            self.node.saves.note_recovery(age_s);
         } else if is_standby {
-            self.server.completions.take_over();
+            self.node.completions.take_over();
         }
-        self.server.completions.forget_notes();
+        self.node.completions.forget_notes();
         // Transactions may be applied from now on.
         estate.void(false);
         self.own_store();
-        inheritance::take_over(&self.server);
-        self.server.ledger.thaw();
+        inheritance::take_over(&self.node);
+        self.node.ledger.thaw();
         let (heritage, tickets) = self.pairing.bequest.take();
         self.cluster.imports.restore(tickets);
         let actions = self.lease.promote(now_ms(), heritage);
@@ -419,7 +419,7 @@ impl Driver {
         self.follow_duty();
         self.describe_estate();
         // The log must not pass for that of the last tenure once anything is served.
-        if self.server.log.promised().is_some() {
+        if self.node.log.promised().is_some() {
             self.steps.push_back(Step::Replicate);
         }
         self.act(actions);
@@ -429,7 +429,7 @@ impl Driver {
     pub(super) fn bequeath(&self) {
         let is_owner = matches!(self.pairing.duty, Duty::Serve | Duty::Send { .. });
         if is_owner && !self.pairing.is_mirror() {
-            self.pairing.bequest.note(&self.server, self.lease.heritage());
+            self.pairing.bequest.note(&self.node, self.lease.heritage());
         }
     }
 

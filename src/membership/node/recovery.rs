@@ -60,7 +60,7 @@ impl Driver {
     /// Returns whether a fence has to wait for prepared transactions.
     pub(super) fn is_delayed(&mut self, fence: &Arc<Fence>, now: u64) -> bool {
         let mut lost = self.published.slots().without(fence.slots());
-        let mut is_delayed = !self.server.ledger.admits(fence, !lost.is_empty());
+        let mut is_delayed = !self.node.ledger.admits(fence, !lost.is_empty());
         if !self.recovery.delays_fence {
             self.recovery.delayed_ms = now;
         }
@@ -76,10 +76,10 @@ impl Driver {
             }
             // Nor need those of a switchover, which is called off.
             lost = lost.without(self.last.slots());
-            is_delayed = !(lost.is_empty() && self.server.ledger.admits(fence, false));
+            is_delayed = !(lost.is_empty() && self.node.ledger.admits(fence, false));
             if let Duty::Send { stream, .. } = self.lease.duty()
                 && self.lease.is_switching()
-                && !self.server.ledger.pinned(true).is_empty()
+                && !self.node.ledger.pinned(true).is_empty()
             {
                 let actions = self.lease.stalled(now, stream);
                 self.act(actions);
@@ -100,7 +100,7 @@ impl Driver {
         }
         let table = self.lease.cluster_table();
         let successor = |node, epoch| Some(table.successor(node, epoch)?.id);
-        let mut questions = self.server.ledger.questions(self.cluster.id, table.epoch, successor);
+        let mut questions = self.node.ledger.questions(self.cluster.id, table.epoch, successor);
         // Those to a silent node must not crowd out the others.
         fastrand::shuffle(&mut questions);
         questions.truncate(QUESTIONS_MAX);
@@ -118,13 +118,13 @@ impl Driver {
             return self.lease.linked(now_ms(), epoch);
         }
         self.recovery.heard = self.recovery.heard.max(epoch);
-        let answers = all.into_iter().filter_map(|one| self.server.ledger.inquire(one));
+        let answers = all.into_iter().filter_map(|one| self.node.ledger.inquire(one));
         let answers: Vec<_> =
             answers.filter(|one| one.answer != Some(Stage::Lost) || self.may_deny(one)).collect();
-        if !matches!(self.lease.duty(), Duty::Send { .. }) && self.server.log.promised().is_none() {
+        if !matches!(self.lease.duty(), Duty::Send { .. }) && self.node.log.promised().is_none() {
             self.send_inquiries(answers);
         } else if !answers.is_empty() && self.recovery.held.len() < HELD_MAX {
-            let settled = self.server.settled();
+            let settled = self.node.settled();
             self.recovery
                 .held
                 .spawn(async { if settled.await == [true; 2] { answers } else { Vec::new() } });

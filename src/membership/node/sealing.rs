@@ -18,7 +18,7 @@ impl Driver {
     /// Stops serving.
     pub(super) fn seal(&mut self, now: u64) -> Vec<NodeAction> {
         self.cluster.stop.set_sealed(true);
-        self.server.ledger.freeze();
+        self.node.ledger.freeze();
         self.recovery.delays_fence = false;
         self.cluster.imports.halt();
         self.copier.abandon(SlotSet::default());
@@ -62,7 +62,7 @@ impl Driver {
         }
         self.cluster.stop.has_saved.store(false, SeqCst);
         self.cluster.set_draining(false);
-        self.copier = Copier::new(self.server.clone(), self.cluster.clone(), self.store.clone());
+        self.copier = Copier::new(self.node.clone(), self.cluster.clone());
         self.lease = self.lease.reopened(now_ms(), incarnation_now(), kept);
         self.follow_duty();
     }

@@ -15,17 +15,17 @@ use std::sync::atomic::Ordering::Relaxed;
 impl Driver {
     /// Returns whether the node would write a final snapshot if it had keys.
     pub(super) fn saves(&self) -> bool {
-        let saves = &self.server.saves;
-        saves.directory().is_some() && saves.at_stop() != AtStop::NoSave && !self.life.is_retired()
+        let may_save = self.server.at_stop() != AtStop::NoSave;
+        self.node.saves.directory().is_some() && may_save && !self.life.is_retired()
     }
 
     /// Tells the authority what to expect.
     pub(super) fn announce_intent(&mut self, now: u64) {
         let is_ending = self.cluster.is_ending.load(Relaxed) || self.server.is_stopping();
         let mut actions = self.lease.intend(now, self.saves(), is_ending);
-        let logs = self.server.log.promised().is_some() && !self.life.is_retired();
+        let logs = self.node.log.promised().is_some() && !self.life.is_retired();
         actions.extend(self.lease.set_logs(now, logs));
-        actions.extend(self.lease.set_disk(now, self.disk.check(now, &self.server)));
+        actions.extend(self.lease.set_disk(now, self.disk.check(now, &self.node)));
         self.act(actions);
     }
 
@@ -90,8 +90,8 @@ impl Driver {
             answered_ms: self.answered_ms,
             drain_s: server.config.number_of(Setting::DrainTimeout),
             node_timeout_ms: server.config.number_of(Setting::ClusterNodeTimeout),
-            is_protected: server.replication.is_protected(),
-            acknowledged: server.replication.status().acknowledged,
+            is_protected: self.node.replication.is_protected(),
+            acknowledged: self.node.replication.status().acknowledged,
             migration: Migration {
                 lost_keys: lost.keys.total(),
                 is_counting: lost.pending > 0,
@@ -101,7 +101,7 @@ impl Driver {
             // The question also keeps further transactions from being prepared.
             has_prepared_transactions: self.life.is_committing()
                 && !is_closing
-                && !server.ledger.admits(&Arc::new(Fence::none()), true),
+                && !self.node.ledger.admits(&Arc::new(Fence::none()), true),
             is_quiet: self.steps.is_empty() && !is_busy && lost.pending == 0,
         };
         if self.life.is_handing_over() {
@@ -111,7 +111,7 @@ impl Driver {
                 progress_ms: self.copier.progress_ms(facts.now_ms, table, &suspended),
                 has_moves: self.copier.has_moves(),
                 is_blocked: !suspended.is_empty() && self.copier.is_waiting()
-                    || !server.ledger.pinned(true).is_empty(),
+                    || !self.node.ledger.pinned(true).is_empty(),
                 is_out_of_room: self.copier.is_out_of_room(),
                 ..facts.migration
             };
@@ -193,7 +193,7 @@ impl Driver {
             Exit::Left { has_asked } => {
                 let (table, own) = (self.lease.cluster_table(), self.cluster.id);
                 let outcome = outcome(table, own, has_asked);
-                let keys = self.store.lock_none(0, 0).keys_of(&self.remaining_slots());
+                let keys = self.node.store.lock_none(0, 0).keys_of(&self.remaining_slots());
                 let saves = |id| id != own && table.tenure_of(id).is_some_and(|it| it.saves);
                 if keys == 0 {
                     tracing::info!("{outcome}");

@@ -6,7 +6,7 @@ use crate::cluster::{ClusterTable, Member, SlotSet};
 use crate::journal::Reader;
 use crate::migration::transfer::target::{REPLY_MAX, Target, now_ms};
 use crate::slot::RuleChange;
-use crate::state::Server;
+use crate::state::NodeHandle;
 use crate::store::{Names, databases};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
@@ -21,12 +21,12 @@ const KEYS_PER_ROUND: usize = 256;
 
 /// Copies those of some keys that this node owns. Returns when neither a takeover nor a power cut can lose a copy.
 pub(crate) async fn copy(
-    server: Arc<Server>,
+    node: NodeHandle,
     names: Names,
     change: &RuleChange,
     table: &ClusterTable,
 ) -> Result<Vote> {
-    let own = server.member().context("it is no member")?.id;
+    let own = node.server.member().context("it is no member")?.id;
     let (mut slots, mut by_owner) = (SlotSet::default(), BTreeMap::<u16, Names>::new());
     for (name, databases) in names {
         let [from, to] = [&change.old, &change.new].map(|rules| rules.slot_of(&name));
@@ -41,13 +41,13 @@ pub(crate) async fn copy(
     let mut sending = JoinSet::new();
     for (number, names) in by_owner {
         let to = table.members.get(&number).context("a slot has no owner")?.clone();
-        let (server, slots) = (server.clone(), slots.clone());
+        let (node, slots) = (node.clone(), slots.clone());
         sending.spawn(async move {
-            send(&server, &to, &slots, names).await.with_context(|| format!("node {}", to.address))
+            send(&node, &to, &slots, names).await.with_context(|| format!("node {}", to.address))
         });
     }
     // A copy must not outlast the rest of the request that has written it.
-    let settled = timeout(REPLY_MAX, server.settled()).await;
+    let settled = timeout(REPLY_MAX, node.settled()).await;
     ensure!(settled == Ok([true; 2]), "its standby or its log has failed");
     while let Some(fits) = sending.join_next().await {
         if !fits?? {
@@ -58,8 +58,8 @@ pub(crate) async fn copy(
 }
 
 /// Sends keys of some slots to a node. Returns whether it has room for all.
-async fn send(server: &Server, to: &Member, slots: &SlotSet, names: Names) -> Result<bool> {
-    let store = server.store.clone().context("it has no keys")?;
+async fn send(node: &NodeHandle, to: &Member, slots: &SlotSet, names: Names) -> Result<bool> {
+    let (server, store) = (&*node.server, node.store.clone());
     let counters = (&Arc::default(), &Arc::new(AtomicBool::new(true)));
     let connecting = Target::connect(server, (to.id, &to.address), REPLY_MAX, counters);
     let connecting = timeout(Duration::from_millis(HALT_MS), connecting);

@@ -4,8 +4,8 @@ use super::{GOALS, Goal, PROCESS, affected_channels};
 use crate::cluster::migration::colocation::{Proposal, Stage, Vote};
 use crate::replication::pace::Pace;
 use crate::slot::{RuleChange, Rules};
-use crate::state::Server;
 use crate::state::colocation::{self, Notice};
+use crate::state::{NodeHandle, Server};
 use crate::stats::now_us;
 use crate::store::{Affected, Feed, SHARDS, Store};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -19,8 +19,7 @@ const CHECK: Duration = Duration::from_millis(1);
 
 /// The search in the store of a node. It stays up to date until it is dropped.
 struct Search {
-    server: Arc<Server>,
-    store: Arc<Store>,
+    node: NodeHandle,
     affected: Arc<Affected>,
     feed: Feed,
 }
@@ -66,7 +65,8 @@ impl Job {
     }
 
     pub(super) fn found(&self) -> Vec<(Weak<Server>, Arc<Affected>)> {
-        self.searches.iter().map(|it| (Arc::downgrade(&it.server), it.affected.clone())).collect()
+        let found = |it: &Search| (Arc::downgrade(&it.node.server), it.affected.clone());
+        self.searches.iter().map(found).collect()
     }
 
     fn is_wanted(&self) -> bool {
@@ -107,26 +107,23 @@ impl Job {
     }
 
     /// Returns the nodes whose stores have no search.
-    fn unsearched(&self) -> Vec<(Arc<Server>, Arc<Store>)> {
-        let is_new =
-            |server: &Arc<Server>| !self.searches.iter().any(|it| Arc::ptr_eq(&it.server, server));
-        servers()
-            .into_iter()
-            .filter(is_new)
-            .filter_map(|it| Some((it.clone(), it.store.clone()?)))
-            .collect()
+    fn unsearched(&self) -> Vec<NodeHandle> {
+        let is_new = |server: &Arc<Server>| {
+            !self.searches.iter().any(|it| Arc::ptr_eq(&it.node.server, server))
+        };
+        servers().into_iter().filter(is_new).filter_map(|it| it.node_handle()).collect()
     }
 
     /// Finds the affected keys of all stores. Returns false if one has too many.
     fn search(&mut self, keys_max: Option<u64>, may_pause: bool) -> Option<bool> {
-        for (server, store) in self.unsearched() {
-            let (affected, feed) = Affected::search(store.clone(), self.change.clone());
-            self.searches.push(Search { server, store, affected, feed });
+        for node in self.unsearched() {
+            let (affected, feed) = Affected::search(node.store.clone(), self.change.clone());
+            self.searches.push(Search { node, affected, feed });
         }
         let (number, mut pace) = (self.goal_number, Pace::new(Instant::now()));
-        for Search { server, store, affected, feed } in &mut self.searches {
+        for Search { node, affected, feed } in &mut self.searches {
             let mut goes_on = || {
-                if may_pause && pace.is_pause_due(&server.stats, Instant::now()) {
+                if may_pause && pace.is_pause_due(&node.server.stats, Instant::now()) {
                     pace.pause_thread();
                 }
                 (GOALS.load(SeqCst) == number).then_some(())
@@ -140,7 +137,7 @@ impl Job {
             }
             // Otherwise, the entries of flushed databases would be removed while all shards are locked.
             for shard in 0..SHARDS {
-                while store.lock_none(0, 0).sweep_dead(shard) {
+                while node.store.lock_none(0, 0).sweep_dead(shard) {
                     goes_on()?;
                 }
             }
@@ -166,10 +163,10 @@ impl Job {
 
     /// Waits until no transaction can change an affected key.
     fn freeze(&self) -> Option<()> {
-        for Search { server, .. } in &self.searches {
-            self.wait_until(|| server.ledger.abort_unprepared())?;
+        for Search { node, .. } in &self.searches {
+            self.wait_until(|| node.ledger.abort_unprepared())?;
             // The next owner may change a key before this node knows the decision.
-            server.tracking.note_flush();
+            node.server.tracking.note_flush();
         }
         Some(())
     }
@@ -187,16 +184,17 @@ impl Job {
                 break unpinned;
             }
         };
-        let stores: Vec<_> = self.searches.iter().map(|it| (&*it.store, &*it.affected)).collect();
+        let stores: Vec<_> =
+            self.searches.iter().map(|it| (&*it.node.store, &*it.affected)).collect();
         Store::rehash(&stores, now_us() / 1000, || Rules::install(self.change.new.clone()));
         drop(unpinned);
-        for Search { server, store, affected, .. } in &self.searches {
-            store.touch_watches();
-            store.fills.void_if(|_, key| self.change.affects(key));
-            server.tracking.note_flush();
-            server.channels.close_unserved(|channel| !self.change.affects(channel));
+        for Search { node, affected, .. } in &self.searches {
+            node.store.touch_watches();
+            node.store.fills.void_if(|_, key| self.change.affects(key));
+            node.server.tracking.note_flush();
+            node.server.channels.close_unserved(|channel| !self.change.affects(channel));
             // Its snapshots lack the keys that it has got.
-            server.saves.is_outdated.fetch_or(affected.len() > 0, Relaxed);
+            node.saves.is_outdated.fetch_or(affected.len() > 0, Relaxed);
         }
         for server in servers().iter().filter(|_| !self.is_subscribed) {
             for (topic, name) in affected_channels(server, &self.change) {

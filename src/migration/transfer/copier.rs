@@ -15,8 +15,7 @@ mod survey;
 use super::target::{NO_ROOM, NoRoom};
 use super::{Backlog, Progress, Taken, Transfer, among};
 use crate::cluster::{ClusterHandle, ClusterTable, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet};
-use crate::server::Server;
-use crate::store::Store;
+use crate::state::NodeHandle;
 use drain::Drain;
 use failures::{Failures, RETRY_MAX_MS, RETRY_MS};
 use losses::{Lost, Uncopied};
@@ -114,9 +113,8 @@ struct Thread {
 
 /// Copies the keys of slots that the node will lose.
 pub(crate) struct Copier {
-    server: Arc<Server>,
+    node: NodeHandle,
     cluster: Arc<ClusterHandle>,
-    store: Arc<Store>,
     destinations: BTreeMap<NodeId, Destination>,
     transfers: Vec<Running>,
     /// The thread of the transfers, while there are any.
@@ -152,11 +150,10 @@ pub(crate) struct Copier {
 }
 
 impl Copier {
-    pub(crate) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>, store: Arc<Store>) -> Self {
+    pub(crate) fn new(node: NodeHandle, cluster: Arc<ClusterHandle>) -> Self {
         Copier {
-            server,
+            node,
             cluster,
-            store,
             destinations: BTreeMap::new(),
             transfers: Vec::new(),
             thread: None,
@@ -373,9 +370,9 @@ impl Copier {
         };
         let ((mut sender, result), pulse) = (oneshot::channel(), Pulse::default());
         let survey = Survey {
-            server: self.server.clone(),
+            server: self.node.server.clone(),
             cluster: self.cluster.clone(),
-            store: self.store.clone(),
+            store: self.node.store.clone(),
             to,
             addr: destination.addr.clone(),
             slots,
@@ -457,9 +454,9 @@ impl Copier {
         let handovers = usize::from(gone.is_some_and(|gone| taken.try_send(gone).is_ok()));
         let (sender, progress) = watch::channel(Progress::default());
         let mut transfer = Transfer {
-            server: self.server.clone(),
+            server: self.node.server.clone(),
             cluster: self.cluster.clone(),
-            store: self.store.clone(),
+            store: self.node.store.clone(),
             to,
             addr: addr.clone(),
             slots: slots.clone(),
@@ -501,7 +498,7 @@ impl Copier {
     pub(crate) fn copied(&mut self) -> Copied {
         // A transaction in doubt keeps its slots here.
         let pinned =
-            if self.has_moves() { self.server.ledger.pinned(true) } else { SlotSet::default() };
+            if self.has_moves() { self.node.ledger.pinned(true) } else { SlotSet::default() };
         let (mut slots, is_forced) = (Vec::new(), self.is_forced());
         for (&to, destination) in &self.destinations {
             let mut done = SlotSet::default();
@@ -595,7 +592,7 @@ impl Copier {
         now_ms: u64,
         own: impl FnOnce() -> SlotSet,
     ) -> bool {
-        if self.store.budget.take_has_evicted() {
+        if self.node.store.budget.take_has_evicted() {
             self.full_until_ms = now_ms + FULL_MS;
         }
         self.has_moves()
@@ -679,7 +676,8 @@ impl Copier {
         }
         self.drain.iter_mut().for_each(|drain| drain.moved += slots.len() - kept.len());
         if !cold.is_empty() {
-            Uncopied { slots: cold, partial, unwanted }.count(&self.store, &self.lost, &self.news);
+            let uncopied = Uncopied { slots: cold, partial, unwanted };
+            uncopied.count(&self.node.store, &self.lost, &self.news);
         }
         false
     }

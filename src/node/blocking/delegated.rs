@@ -22,7 +22,7 @@ impl Node {
     /// Executes CANCEL.
     pub(in crate::node) fn cancel_for(&self, call: &mut Call<'_>, id: u64, reply: &mut Reply<'_>) {
         call.session.forget_routes(call.server);
-        match self.server.waiters.delegated.claim(id, &call.session.client) {
+        match call.server.waiters.delegated.claim(id, &call.session.client) {
             Some((_, Some(outcome))) => reply.bulk(&outcome),
             Some((ticket, None)) => {
                 ticket.leave();
@@ -35,7 +35,7 @@ impl Node {
     /// Executes FORGET.
     pub(in crate::node) fn forget_for(&self, call: &mut Call<'_>, id: u64) {
         call.session.forget_routes(call.server);
-        self.server.waiters.delegated.forget(&self.server.replication, id);
+        call.server.waiters.delegated.forget(&self.node.replication, id);
     }
 
     /// Executes BLOCK.
@@ -58,18 +58,17 @@ impl Node {
             proto,
             reader: None,
         });
-        self.server.waiters.delegated.add(id, blocked.client.clone(), blocked.ticket.clone());
+        call.server.waiters.delegated.add(id, blocked.client.clone(), blocked.ticket.clone());
         if found.row.has(flag::WRITE) {
-            self.server.waiters.delegated.note(&self.server.replication, id, Bytes::new());
+            call.server.waiters.delegated.note(&self.node.replication, id, Bytes::new());
         }
         // The retry finds what was written since the first attempt.
         blocked.ticket.call();
         let waiting = Waiting {
-            store: self.store.clone(),
-            server: self.server.clone(),
+            node: self.node.clone(),
             member: self.member.clone(),
             stats: call.stats.clone(),
-            positions: enqueue(&self.server, &blocked, db),
+            positions: enqueue(call.server, &blocked, db),
             blocked,
             db,
             is_internal: true,
@@ -91,13 +90,13 @@ impl Node {
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
         let locked = self.store.request_keys(db, now, std::iter::once(key));
-        let mut keyspace = locked.map_err(|Busy| self.server.scripts.running.busy())?;
+        let mut keyspace = locked.map_err(|Busy| self.node.server.scripts.running.busy())?;
         let (exists, elements) = (keyspace.contains(key), keyspace.elements(key, kind));
         reply.array(1);
         reply.simple(match elements {
             0 if exists => "other",
             0 => "none",
-            _ if self.server.waiters.is_promised(key, db, kind, elements) => "promised",
+            _ if self.node.server.waiters.is_promised(key, db, kind, elements) => "promised",
             _ => "ready",
         });
         Ok(())

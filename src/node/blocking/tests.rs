@@ -4,7 +4,7 @@ use super::*;
 use crate::command::{entries, lookup};
 use crate::config::Config;
 use crate::server::Role;
-use crate::store::Policy;
+use crate::store::{Policy, Store};
 
 /// Blocks a client on the keys of a request.
 fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
@@ -19,8 +19,7 @@ fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
         reader: None,
     });
     Waiting {
-        store: server.store.clone().unwrap(),
-        server: server.clone(),
+        node: server.node_handle().unwrap(),
         member: None,
         stats: server.stats.worker(0).clone(),
         positions: enqueue(server, &blocked, 0),
@@ -35,15 +34,15 @@ fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
 }
 
 /// Appends an element to a list, and serves those who are blocked on it. Only this key is locked.
-fn push(server: &Server, key: &[u8]) {
+fn push(server: &Arc<Server>, key: &[u8]) {
     let args = ArgsBuf::build(&[b"RPUSH", key, b"element"]);
     let found = lookup(args.args()).unwrap();
     let mut session = Session::new(Client::inner(0), server);
-    let store = server.store.as_ref().unwrap();
-    let mut keyspace = store.lock_keys(0, 0, std::iter::once(key));
+    let node = server.node_handle().unwrap();
+    let mut keyspace = node.store.lock_keys(0, 0, std::iter::once(key));
     let mut cx = Context::new(server, &mut session, &mut keyspace);
     cx.execute(found, args.args(), &mut Reply::new(&mut Output::default(), Proto::Resp2)).unwrap();
-    finish(&mut cx);
+    finish(&node, &mut cx);
 }
 
 /// Returns a node, its store, and a key that is in another shard than `list`.

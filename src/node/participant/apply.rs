@@ -5,9 +5,9 @@ use crate::cluster::failover::records::REPLY_BYTES_MAX;
 use crate::command::{self, Action, Actor, Context, Found, all, flag};
 use crate::node::{blocking, transaction};
 use crate::resp::{Args, Error, Output, Reply};
-use crate::server::{Server, Session};
-use crate::state::Tracking;
+use crate::server::Session;
 use crate::state::transactions::ledger::{Due, Step, Work};
+use crate::state::{NodeHandle, Tracking};
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{Classes, FillLease, FillStats, Keyspace, Store};
 use bytes::Bytes;
@@ -58,14 +58,9 @@ fn lock<'a>(store: &'a Store, work: &Work, now: u64) -> Keyspace<'a> {
 }
 
 /// Admits the writes of a branch, or refuses all of them.
-pub(super) fn make_room(
-    server: &Server,
-    store: &Store,
-    work: &Work,
-    now: u64,
-) -> Result<(), Error> {
+pub(super) fn make_room(node: &NodeHandle, work: &Work, now: u64) -> Result<(), Error> {
     let requests = work.steps.iter().filter_map(|step| Some((step.db, request(step)?)));
-    Ok(transaction::make_room(server, requests, &mut lock(store, work, now))?)
+    Ok(transaction::make_room(&node.server, requests, &mut lock(&node.store, work, now))?)
 }
 
 /// Returns the keys that a former standby writes without their evicted originals. They stay evicted, rather than get a
@@ -113,12 +108,14 @@ fn grant_leases(
 
 /// Applies a branch and unlocks its slots. Replies with the array of the queued commands' replies.
 pub(super) fn apply(
-    (server, store, stats): (&Server, &Store, &WorkerStats),
+    node: &NodeHandle,
+    stats: &WorkerStats,
     session: &mut Session,
     Due { id, mut work, epoch, client }: Due,
     bytes_max: usize,
     reply: &mut Reply<'_>,
 ) {
+    let (server, store) = (&*node.server, &*node.store);
     let mut keyspace = lock(store, &work, server.wall.ms(Timestamp::now()));
     let mut granted = end_leases(store, &mut work, keyspace.now);
     // Without their clones, large values are changed in place.
@@ -165,25 +162,25 @@ pub(super) fn apply(
     }
     reads.for_each(|(_, key)| cx.keyspace.add_reader(key, reader));
     announced.inspect(|cluster| cluster.forget(client.id));
-    keep_outcome(server, id, reply.out);
-    server.ledger.applied(id);
+    keep_outcome(node, id, reply.out);
+    node.ledger.applied(id);
     if !cx.ready.is_empty() && !server.member().is_some_and(|cluster| cluster.has_lease()) {
         // The slots may have another owner. A retry checks that.
         cx.ready.clear();
         server.waiters.call();
     }
-    blocking::serve(&mut cx);
+    blocking::serve(node, &mut cx);
     server.timed(Event::EvictionCycle, || cx.keyspace.resume_eviction());
-    blocking::finish(&mut cx);
+    blocking::finish(node, &mut cx);
 }
 
 /// Keeps the reply to a commit, in case its coordinator does not get it.
-fn keep_outcome(server: &Server, id: u64, reply: &Output) {
-    let outcomes = &server.waiters.delegated;
+fn keep_outcome(node: &NodeHandle, id: u64, reply: &Output) {
+    let outcomes = &node.server.waiters.delegated;
     if reply.len() > REPLY_BYTES_MAX {
-        outcomes.forget(&server.replication, id);
+        outcomes.forget(&node.replication, id);
     } else if outcomes.noted(id).is_some() {
-        outcomes.note(&server.replication, id, Bytes::copy_from_slice(&reply.end(reply.len())));
+        outcomes.note(&node.replication, id, Bytes::copy_from_slice(&reply.end(reply.len())));
     }
 }
 

@@ -10,13 +10,12 @@ use crate::persistence::directory::{self, LATEST, LOG};
 use crate::persistence::format::{Mark, Rounds, Summary, Writer};
 use crate::persistence::kept;
 use crate::persistence::note::{self, Note};
-use crate::persistence::save::{BUFFER_BYTES, check_whole, drain};
+use crate::persistence::save::{BUFFER_BYTES, Check, check_whole, drain};
 use crate::script::{LibraryList, Notice};
 use crate::slot::SlotSet;
-use crate::state::Server;
 use crate::state::durability::replication::{Frames, Outflow};
-use crate::store::Store;
-use anyhow::{Context, Result, ensure};
+use crate::state::{NodeHandle, Server};
+use anyhow::{Result, ensure};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 use std::fs::File;
@@ -65,26 +64,22 @@ pub(super) struct LogFile {
     reserved_bytes: u64,
 }
 
-fn store(server: &Server) -> Result<&Arc<Store>> {
-    server.store.as_ref().context("a coordinator has no keys")
-}
-
 /// Opens the log of an earlier process, without what follows its whole rounds.
-fn reopen(server: &Server, rounds: &Rounds) -> Result<(File, Writer<BufWriter<File>>)> {
-    let file = File::options().append(true).open(directory::of(server)?.join(LOG))?;
+fn reopen(node: &NodeHandle, rounds: &Rounds) -> Result<(File, Writer<BufWriter<File>>)> {
+    let file = File::options().append(true).open(directory::of(node)?.join(LOG))?;
     file.set_len(rounds.bytes)?;
     // Clients will read what may only be in the page cache, and no old frame may stay behind the new ones.
     file.sync_all()?;
     let out = BufWriter::with_capacity(BUFFER_BYTES, file.try_clone()?);
-    Ok((file, Writer::behind(out, rounds.bytes, server.config.is_yes(Setting::Compression))?))
+    Ok((file, Writer::behind(out, rounds.bytes, node.server.config.is_yes(Setting::Compression))?))
 }
 
 /// Makes a log the latest snapshot.
-pub(super) fn close(server: &Server, rounds: Rounds) -> Result<()> {
-    let (directory, (file, writer)) = (directory::of(server)?, reopen(server, &rounds)?);
+pub(super) fn close(node: &NodeHandle, rounds: Rounds) -> Result<()> {
+    let (directory, (file, writer)) = (directory::of(node)?, reopen(node, &rounds)?);
     let note = note::of_closed_log(rounds.pieces);
     let slots = Note::read(&note).map_or_else(SlotSet::all, |note| note.slots());
-    let keys = store(server)?.lock_none(0, 0).keys_of(&slots);
+    let keys = node.store.lock_none(0, 0).keys_of(&slots);
     kept::make_way(directory, &note)?;
     let Mark { unix_ms, used_memory, maxmemory, .. } = rounds.last;
     writer.end(&Summary { unix_ms, keys, used_memory, maxmemory, note })?;
@@ -93,16 +88,16 @@ pub(super) fn close(server: &Server, rounds: Rounds) -> Result<()> {
 }
 
 impl LogFile {
-    fn new(server: &Server, file: File, writer: Writer<BufWriter<File>>, log: u64) -> Result<Self> {
-        Ok(LogFile {
-            journal: journal::Reader::new(store(server)?.clone(), SlotSet::all()),
+    fn new(node: &NodeHandle, file: File, writer: Writer<BufWriter<File>>, log: u64) -> Self {
+        LogFile {
+            journal: journal::Reader::new(node.store.clone(), SlotSet::all()),
             block: Vec::new(),
             libraries: None,
             mark: Mark { log, ..Mark::default() },
             marked_bytes: 0,
             pieces: Frames::new(),
             is_strict: false,
-            generation: server.replication.estate.view().generation,
+            generation: node.replication.estate.view().generation,
             round: (0, Instant::now()),
             base_bytes: 0,
             rounds_bytes: 0,
@@ -110,35 +105,35 @@ impl LogFile {
             reserved_bytes: 0,
             file,
             writer,
-        })
+        }
     }
 
     /// Continues the log that the node has loaded.
-    pub(super) fn resume(server: &Server, outflow: &Outflow, rounds: Rounds) -> Result<Self> {
-        let (file, writer) = reopen(server, &rounds)?;
-        let mut log = LogFile::new(server, file, writer, rounds.last.log)?;
+    pub(super) fn resume(node: &NodeHandle, outflow: &Outflow, rounds: Rounds) -> Result<Self> {
+        let (file, writer) = reopen(node, &rounds)?;
+        let mut log = LogFile::new(node, file, writer, rounds.last.log);
         log.journal.refill(0);
         log.journal.mark_changes(outflow.rounds.clone());
-        changes(server, &mut log.libraries);
+        changes(&node.server, &mut log.libraries);
         (log.base_bytes, log.synced_bytes) = (rounds.base_bytes, rounds.bytes);
         (log.mark, log.marked_bytes, log.pieces) = (rounds.last, rounds.bytes, rounds.pieces);
-        log.append(server, outflow).map(|()| log)
+        log.append(node, outflow).map(|()| log)
     }
 
     /// Writes all keys to a new file, while they change. An error of `check` cancels that.
-    pub(super) fn draft(server: &Server, check: &dyn Fn() -> Result<()>) -> Result<(Self, Draft)> {
-        let draft = directory::draft(directory::of(server)?, LOG)?;
+    pub(super) fn draft(node: &NodeHandle, check: Check<'_>) -> Result<(Self, Draft)> {
+        let draft = directory::draft(directory::of(node)?, LOG)?;
         let out = BufWriter::with_capacity(BUFFER_BYTES, draft.file.try_clone()?);
-        let writer = Writer::of_log(out, server.config.is_yes(Setting::Compression))?;
-        let mut log = LogFile::new(server, draft.file.try_clone()?, writer, fastrand::u64(..))?;
+        let writer = Writer::of_log(out, node.server.config.is_yes(Setting::Compression))?;
+        let mut log = LogFile::new(node, draft.file.try_clone()?, writer, fastrand::u64(..));
         let generation = log.generation;
         let check = &|| {
-            ensure!(server.replication.estate.view().generation == generation, Outdated);
+            ensure!(node.replication.estate.view().generation == generation, Outdated);
             check()
         };
         let mut is_filling = true;
         while is_filling {
-            is_filling = log.journal.fill(server.now_us() / 1000);
+            is_filling = log.journal.fill(node.server.now_us() / 1000);
             drain(&mut log.journal, &mut log.block, &mut log.writer, check)?;
             if !is_filling || log.bytes() >= log.synced_bytes + STEP_BYTES {
                 log.sync()?;
@@ -150,9 +145,9 @@ impl LogFile {
     }
 
     /// Ends the first round of a draft. From then on it is synced as far as the old file is, and further.
-    pub(super) fn complete(&mut self, server: &Server, outflow: &Outflow) -> Result<()> {
+    pub(super) fn complete(&mut self, node: &NodeHandle, outflow: &Outflow) -> Result<()> {
         self.journal.mark_changes(outflow.rounds.clone());
-        self.append(server, outflow)?;
+        self.append(node, outflow)?;
         Ok(self.sync()?)
     }
 
@@ -189,16 +184,16 @@ impl LogFile {
     }
 
     /// Writes the changes so far as a round. After an error, the file cannot be continued.
-    pub(super) fn append(&mut self, server: &Server, outflow: &Outflow) -> Result<()> {
+    pub(super) fn append(&mut self, node: &NodeHandle, outflow: &Outflow) -> Result<()> {
         let (journal, libraries) = (&mut self.journal, &mut self.libraries);
         // A standby's rounds end where those of its owner do.
-        let copied = server.replication.copied.blocking_lock();
-        let is_strict = server.member().is_some()
-            && server.log.promise(server.config.choice_of(Setting::Appendfsync));
+        let copied = node.replication.copied.blocking_lock();
+        let is_strict = node.server.member().is_some()
+            && node.log.promise(node.server.config.choice_of(Setting::Appendfsync));
         let (round, notices, view) = journal.cut(|| {
-            check_whole(server)?;
+            check_whole(node)?;
             let round = (outflow.rounds.close(), Instant::now());
-            anyhow::Ok((round, changes(server, libraries), server.replication.estate.view()))
+            anyhow::Ok((round, changes(&node.server, libraries), node.replication.estate.view()))
         })?;
         drop(copied);
         ensure!(view.generation == self.generation, Outdated);
@@ -207,7 +202,7 @@ impl LogFile {
         self.writer.end_batch()?;
         notices.iter().try_for_each(|notice| self.writer.library(notice))?;
         let source = if is_strict { Source::SyncedLog } else { Source::Log };
-        let Some(pieces) = note::pieces(server, &view, source) else {
+        let Some(pieces) = note::pieces(&node.server, &view, source) else {
             self.round = round;
             if self.bytes() >= self.synced_bytes + STEP_BYTES {
                 self.sync()?;
@@ -220,9 +215,9 @@ impl LogFile {
         for subject in self.pieces.keys().filter(|subject| !pieces.contains_key(subject)) {
             self.writer.piece(*subject, &[])?;
         }
-        let budget = &store(server)?.budget;
+        let budget = &node.store.budget;
         (self.mark.used_memory, self.mark.maxmemory) = (budget.used() as u64, budget.limit());
-        (self.mark.unix_ms, self.mark.synced) = (server.now_us() / 1000, self.synced_bytes);
+        (self.mark.unix_ms, self.mark.synced) = (node.server.now_us() / 1000, self.synced_bytes);
         self.writer.mark(self.mark)?;
         if !self.is_marked() {
             self.base_bytes = self.bytes();
@@ -276,10 +271,10 @@ impl LogFile {
     }
 
     /// Makes it the latest snapshot.
-    pub(super) fn close(self, server: &Server) -> Result<()> {
+    pub(super) fn close(self, node: &NodeHandle) -> Result<()> {
         let LogFile { writer, mark: last, pieces, base_bytes, marked_bytes: bytes, .. } = self;
         drop(writer);
-        close(server, Rounds { last, pieces, base_bytes, bytes })
+        close(node, Rounds { last, pieces, base_bytes, bytes })
     }
 }
 

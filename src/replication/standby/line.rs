@@ -8,9 +8,9 @@ use crate::net::Stream;
 use crate::replication::clocks::measure_shift;
 use crate::resp::Socket;
 use crate::resp::encode;
-use crate::state::Server;
 use crate::state::durability::replication::Keeper;
 use crate::state::durability::replication::Outflow;
+use crate::state::{NodeHandle, Server};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::BytesMut;
 use std::future::poll_fn;
@@ -50,7 +50,7 @@ pub(super) enum Start {
 }
 
 pub(super) struct Line<'a> {
-    server: &'a Server,
+    node: &'a NodeHandle,
     outflow: &'a Outflow,
     stream: Stream,
     input: Vec<u8>,
@@ -62,14 +62,14 @@ pub(super) struct Line<'a> {
 
 impl<'a> Line<'a> {
     pub(super) async fn open(
-        server: &'a Server,
+        node: &'a NodeHandle,
         outflow: &'a Outflow,
         to: &cluster::Member,
         offer: Offer,
     ) -> Result<(Self, Start)> {
         let start = Instant::now();
         let (stream, kept) = loop {
-            let attempt = timeout(FILL_STALL, connect(server, outflow.number, to, offer));
+            let attempt = timeout(FILL_STALL, connect(&node.server, outflow.number, to, offer));
             match attempt.await.context("it does not answer")? {
                 Err(_) if start.elapsed() < FILL_STALL => sleep(RETRY + start.elapsed() / 4).await,
                 connected => break connected?,
@@ -78,7 +78,7 @@ impl<'a> Line<'a> {
         let (input, mut ticks) = (Vec::with_capacity(1024), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let silence = Duration::ZERO;
-        Ok((Line { server, outflow, stream, input, ticks, silence, is_due: false }, kept))
+        Ok((Line { node, outflow, stream, input, ticks, silence, is_due: false }, kept))
     }
 
     /// Waits until a round is wanted, or it is time to check that the standby is alive.
@@ -99,9 +99,8 @@ impl<'a> Line<'a> {
         mut frames: &mut [IoSlice<'_>],
         ends_round: bool,
     ) -> Result<()> {
-        self.server
-            .replication
-            .count_bytes(self.outflow.number, frames.iter().map(|it| it.len()).sum());
+        let bytes = frames.iter().map(|it| it.len()).sum();
+        self.node.replication.count_bytes(self.outflow.number, bytes);
         self.is_due = ends_round;
         poll_fn(|cx| -> Poll<Result<()>> {
             let written = self.write(cx, &mut frames);
@@ -153,13 +152,14 @@ impl<'a> Line<'a> {
 
     fn count_silence(&mut self, cx: &mut task::Context<'_>) -> Result<()> {
         while self.ticks.poll_tick(cx).is_ready() {
-            let least = match self.server.replication.is_holding_for(Keeper::Standby) {
+            let least = match self.node.replication.is_holding_for(Keeper::Standby) {
                 true if self.outflow.is_behind() => Duration::ZERO,
                 true => IDLE_STALL,
                 false => FILL_STALL,
             };
-            let patience = least
-                .max(Duration::from_millis(self.server.config.number_of(Setting::StandbyTimeout)));
+            let patience = least.max(Duration::from_millis(
+                self.node.server.config.number_of(Setting::StandbyTimeout),
+            ));
             ensure!(self.silence < patience, "it made no progress for {patience:?}");
             self.silence += TICK;
         }

@@ -99,7 +99,8 @@ impl<S: Service> Connection<S> {
                 |request: &Request| request.found.is_some_and(|it| it.row.is_plain_read());
             self.session.in_flight.only_reads = batch.iter().all(is_read);
         }
-        let was_protected = worker.server.replication.is_protected();
+        let was_protected =
+            !Self::FORWARDS && worker.server.node().is_some_and(|it| it.replication.is_protected());
         let executed = self.execute_each(&worker, &mut held, batch, progress, waits);
         if !Self::FORWARDS && progress.last.is_some() {
             self.note_exposure(batch, was_protected);

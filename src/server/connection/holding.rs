@@ -94,7 +94,7 @@ impl<S: Service> Connection<S> {
     #[inline(always)]
     pub(super) fn note_exposure(&mut self, batch: &[Request], was_protected: bool) {
         // Holding may begin before the replies are ready.
-        let is_free = !was_protected && !self.worker.server.replication.is_holding();
+        let is_free = !was_protected && !self.worker.server.is_holding();
         self.session.exposure.bits |=
             if is_free { Exposure::READS } else { self.exposure_of(batch, was_protected) };
     }
@@ -132,11 +132,8 @@ impl<S: Service> Connection<S> {
     #[inline(always)]
     pub(super) fn hold(&mut self, ready: usize, waker: &Waker) -> io::Result<usize> {
         let bits = self.session.exposure.bits;
-        let is_free = || {
-            !Self::FORWARDS
-                && bits == Exposure::READS
-                && !self.worker.server.replication.is_holding()
-        };
+        let is_free =
+            || !Self::FORWARDS && bits == Exposure::READS && !self.worker.server.is_holding();
         if self.holds.is_none() && (is_free() || bits == 0) {
             Ok(0)
         } else {
@@ -191,7 +188,7 @@ impl<S: Service> Connection<S> {
             None => {}
         }
         let promised =
-            exposure.has(Exposure::DURABLE).then(|| node.server.log.promised()).flatten();
+            exposure.has(Exposure::DURABLE).then(|| node.handle.log.promised()).flatten();
         if let Some(outflow) = promised.as_ref().or(node.awaited(Keeper::Log).as_deref()) {
             self.add_hold(outflow, exposure, false, waker);
         }

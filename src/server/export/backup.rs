@@ -16,7 +16,7 @@ use crate::journal;
 use crate::persistence::backup::{BackupWriter, Header};
 use crate::resp::ErrorCode;
 use crate::slot::{SLOTS, SlotSet};
-use crate::state::{Client, Server};
+use crate::state::{Client, NodeState, Server};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::io::{self, Write};
 use std::ops::Range;
@@ -80,6 +80,7 @@ impl Node for Remote {
 /// This server.
 struct Local<'a> {
     server: &'a Server,
+    node: &'a NodeState,
     client: Arc<Client>,
     slots: SlotSet,
     journal: journal::Reader,
@@ -90,20 +91,20 @@ struct Local<'a> {
 impl<'a> Local<'a> {
     /// A member has the slots of its fence, whichever are asked for.
     fn new(server: &'a Server, client: Arc<Client>, asked: Range<u16>) -> Result<Self> {
-        let (store, mut slots) =
-            (server.store.clone().context("this server has no keys")?, SlotSet::default());
+        let node = server.node().context("this server has no keys")?;
+        let mut slots = SlotSet::default();
         slots.insert(asked);
         let slots = served(server)?.unwrap_or(slots);
-        let journal = journal::Reader::new(store, slots.clone());
-        Ok(Local { server, client, slots, journal, id: fastrand::u64(..) })
+        let journal = journal::Reader::new(node.store.clone(), slots.clone());
+        Ok(Local { server, node, client, slots, journal, id: fastrand::u64(..) })
     }
 
     fn keys(&self) -> u64 {
-        self.server.store.as_ref().map_or(0, |store| store.lock_none(0, 0).keys_of(&self.slots))
+        self.node.store.lock_none(0, 0).keys_of(&self.slots)
     }
 
     fn is_locked(&self) -> bool {
-        self.server.ledger.work(self.id, |_| Ok(())).is_ok()
+        self.node.ledger.work(self.id, |_| Ok(())).is_ok()
     }
 
     fn check_slots(&self) -> Result<()> {
@@ -114,7 +115,7 @@ impl<'a> Local<'a> {
 
     fn lock(&self) -> Result<()> {
         let (server, began) = (self.server, Instant::now());
-        let asked = server.ledger.lock_for_backup(
+        let asked = self.node.ledger.lock_for_backup(
             self.id,
             &self.client,
             (&server.config, server.now_us() / 1000),
@@ -186,7 +187,7 @@ impl Node for Local<'_> {
             }
             Order::Release => {
                 ensure!(self.is_locked(), "slots are moving");
-                server.ledger.end_backup(self.id, self.client.id);
+                self.node.ledger.end_backup(self.id, self.client.id);
                 self.check_slots().map(|()| 0)
             }
         }
@@ -195,7 +196,7 @@ impl Node for Local<'_> {
 
 impl Drop for Local<'_> {
     fn drop(&mut self) {
-        self.server.ledger.end_backup(self.id, self.client.id);
+        self.node.ledger.end_backup(self.id, self.client.id);
     }
 }
 

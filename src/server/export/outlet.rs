@@ -45,7 +45,8 @@ impl Outlet {
 
     /// Waits until the standby or the log has what has been read, if output waits for that.
     fn await_keeper(&self, keeper: Keeper) -> Result<()> {
-        let Some(outflow) = self.server.replication.awaited(keeper) else { return Ok(()) };
+        let awaited = self.server.node().and_then(|node| node.replication.awaited(keeper));
+        let Some(outflow) = awaited else { return Ok(()) };
         let round = outflow.rounds.changed();
         while outflow.verdict(round).is_none() {
             outflow.wanted.notify_one();

@@ -3,7 +3,7 @@
 use crate::journal::frame;
 use crate::net::StdStream;
 use crate::server::export::outlet::{TICK, is_pause};
-use crate::state::Server;
+use crate::state::NodeHandle;
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use std::io::Read;
@@ -64,14 +64,14 @@ impl Pulse {
 
 /// Lets `follow` use a socket, and tells the owner why it has failed.
 pub(super) fn serve<T>(
-    server: &Server,
+    node: &NodeHandle,
     stream: u64,
     socket: StdStream,
     follow: impl FnOnce(&mut Inlet<'_>, &Pulse) -> Result<T>,
 ) -> Result<T> {
     let (twin, pulse) = (socket.try_clone()?, &Pulse::default());
     let (socket, buffer) = (socket.blocking(TICK)?, Vec::new());
-    let mut inlet = Inlet { server, pulse, stream, socket, buffer, unread: 0..0, unanswered: None };
+    let mut inlet = Inlet { node, pulse, stream, socket, buffer, unread: 0..0, unanswered: None };
     let followed = std::thread::scope(|scope| -> Result<T> {
         let (_running, ended) = sync_channel::<()>(0);
         std::thread::Builder::new().name("pulse".to_owned()).spawn_scoped(scope, move || {
@@ -88,7 +88,7 @@ pub(super) fn serve<T>(
 }
 
 pub(super) struct Inlet<'a> {
-    server: &'a Server,
+    node: &'a NodeHandle,
     /// Beats while the buffer is resized, which for a huge value takes longer than the owner waits.
     pulse: &'a Pulse,
     stream: u64,
@@ -142,9 +142,9 @@ impl Inlet<'_> {
 
     /// Waits for more bytes, for a limited time.
     fn receive(&mut self) -> Result<()> {
-        let server = self.server;
-        ensure!(server.replication.is_receiving(self.stream), CLOSED);
-        ensure!(!server.is_stopping(), "the standby is stopping");
+        let node = self.node;
+        ensure!(node.replication.is_receiving(self.stream), CLOSED);
+        ensure!(!node.server.is_stopping(), "the standby is stopping");
         let end = self.unread.end;
         if self.buffer.len() < end + READ_BYTES / 2 {
             self.pulse.during(|| self.buffer.resize(end + READ_BYTES, 0));
@@ -155,7 +155,7 @@ impl Inlet<'_> {
         };
         ensure!(count > 0, OwnerHasClosed);
         self.unread.end += count;
-        server.replication.count_bytes(self.stream, count);
+        node.replication.count_bytes(self.stream, count);
         let now = Instant::now();
         if now - *self.unanswered.get_or_insert(now) >= PULSE {
             self.send(&[frame::WORKING])?;

@@ -12,7 +12,7 @@ use crate::spec::{Class, Spec, flag};
 use crate::state::auth::access::may_listen;
 use crate::state::auth::logins::FAILURES_MAX;
 use crate::state::{
-    Caching, Client, LeaseGate, Queue, Server, Subscriptions, Topic, User, Watching,
+    Caching, Client, LeaseGate, NodeState, Queue, Server, Subscriptions, Topic, User, Watching,
 };
 use crate::stats::now_us;
 use exposure::Exposure;
@@ -612,7 +612,7 @@ impl Server {
     }
 }
 
-impl Server {
+impl NodeState {
     /// Makes the replies of a session wait until the logs of this node and its standby are synced, whatever their policy.
     pub(crate) fn reply_durably(&self, session: &mut Session) {
         self.replication.demand_sync();

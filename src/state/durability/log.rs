@@ -68,8 +68,6 @@ pub(crate) struct Log {
     state: Mutex<State>,
     is_failing: AtomicBool,
     is_on: AtomicBool,
-    /// The value of `appendonly`, which the thread may not have followed yet.
-    pub(crate) is_wanted: AtomicBool,
     /// Wakes the thread after a change of the settings, for a rewrite, and at the end.
     pub(crate) changed: Notify,
     pub(crate) is_ending: AtomicBool,

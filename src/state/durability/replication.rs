@@ -91,9 +91,8 @@ impl State {
     }
 }
 
-#[derive(Default)]
 pub(crate) struct Replication {
-    store: Option<Arc<Store>>,
+    store: Arc<Store>,
     state: Mutex<State>,
     /// What requests need to know of the state.
     is_sending: AtomicBool,
@@ -110,8 +109,19 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    pub(crate) fn new(store: Option<Arc<Store>>, mark_log: Box<dyn Fn() + Send + Sync>) -> Self {
-        Replication { store, estate: Estate::new(mark_log), ..Replication::default() }
+    pub(crate) fn new(store: Arc<Store>, mark_log: Box<dyn Fn() + Send + Sync>) -> Self {
+        Replication {
+            store,
+            state: Mutex::default(),
+            is_sending: false.into(),
+            holding: 0.into(),
+            has_tenures: false.into(),
+            is_protected: false.into(),
+            is_standby: false.into(),
+            delivered: Mutex::default(),
+            copied: Arc::default(),
+            estate: Estate::new(mark_log),
+        }
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
@@ -351,11 +361,9 @@ impl Replication {
         let state = self.state.lock();
         let is_latest = state.status.stream == stream
             || matches!(state.status.phase, Phase::None | Phase::Connecting);
-        if let Some(store) = self.store.as_ref().filter(|_| state.has_copy && is_latest) {
-            store
-                .budget
-                .horizon
-                .set(COPY_HOLD, is_held.then_some(Hold { until: 0, lapses_at: u64::MAX }));
+        if state.has_copy && is_latest {
+            let hold = is_held.then_some(Hold { until: 0, lapses_at: u64::MAX });
+            self.store.budget.horizon.set(COPY_HOLD, hold);
         }
     }
 
@@ -367,11 +375,9 @@ impl Replication {
     /// Makes the keys this node's own, to serve or to remove. The stream must be closed.
     pub(crate) fn release_copy(&self) {
         self.change(|state| (state.has_copy, state.is_spoilt) = (false, true));
-        if let Some(store) = &self.store {
-            store.budget.begin_grace();
-            store.budget.keep_all(false);
-            store.budget.horizon.set(COPY_HOLD, None);
-        }
+        self.store.budget.begin_grace();
+        self.store.budget.keep_all(false);
+        self.store.budget.horizon.set(COPY_HOLD, None);
     }
 
     /// Ends the stream. The result is ready when it changes nothing any more, and tells what the store has.

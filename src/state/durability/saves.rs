@@ -71,10 +71,9 @@ struct State {
     /// Who waits for the next save, and for the one that is running.
     next: Vec<Waiter>,
     running: Vec<Waiter>,
-    at_stop: AtStop,
 }
 
-/// The snapshots of a server.
+/// The snapshots of a node.
 #[derive(Default)]
 pub(crate) struct Saves {
     /// With the open file that holds its lock.
@@ -103,7 +102,7 @@ impl Saves {
         self.directory.get_or_init(|| (path, lock));
     }
 
-    /// Returns the directory, if this is a node that has one.
+    /// Returns the directory, if the node has one.
     pub(crate) fn directory(&self) -> Option<&Path> {
         self.directory.get().map(|(path, _)| path.as_path())
     }
@@ -172,16 +171,5 @@ impl Saves {
 
     pub(crate) fn set_visited(&self, keys: u64) {
         self.visited.store(keys, Relaxed);
-    }
-
-    pub(crate) fn at_stop(&self) -> AtStop {
-        self.state().at_stop
-    }
-
-    /// Records the option of a stop. A later stop without one does not take it back.
-    pub(crate) fn set_at_stop(&self, at_stop: AtStop) {
-        if at_stop != AtStop::Default {
-            self.state().at_stop = at_stop;
-        }
     }
 }

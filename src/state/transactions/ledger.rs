@@ -217,7 +217,7 @@ fn covers(fence: &Fence, slots: &Slots, epoch: Epoch) -> bool {
 
 /// The transactions across nodes in which a node takes part.
 pub(crate) struct Ledger {
-    store: Option<Arc<Store>>,
+    store: Arc<Store>,
     is_in_use: AtomicBool,
     state: Mutex<State>,
     /// Notified when a branch begins.
@@ -227,7 +227,7 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    pub(crate) fn new(store: Option<Arc<Store>>) -> Self {
+    pub(crate) fn new(store: Arc<Store>) -> Self {
         let (is_in_use, begun, in_doubt) = Default::default();
         let state = Mutex::new(State { runs: vec![fastrand::u64(..)], ..State::default() });
         Ledger { store, is_in_use, state, begun, in_doubt }
@@ -255,9 +255,7 @@ impl Ledger {
 
     /// Lets nothing expire in the background that is still there at the time of a transaction.
     pub(crate) fn hold_expiry(&self, id: u64, until: Option<u64>) {
-        if let Some(store) = &self.store {
-            store.budget.horizon.set(id, until.map(|until| Hold { until, lapses_at: u64::MAX }));
-        }
+        self.store.budget.horizon.set(id, until.map(|until| Hold { until, lapses_at: u64::MAX }));
     }
 
     /// Returns whether any slot may be locked. The caller must hold the shards of the keys that it is about to use: a

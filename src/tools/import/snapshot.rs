@@ -33,7 +33,7 @@ pub(super) fn read(file: Inspected, loader: &mut Loader) -> Result<Scratch> {
     if loader.target.is_changed() {
         loader.target.settle()?;
     }
-    persistence::load(&scratch.server, file, &mut |done, total| {
+    persistence::load(&scratch.server.node_with(&scratch.store), file, &mut |done, total| {
         if loader.is_report_due() {
             loader.progress.show_status(Some((done, total)), "read");
             // A failure shows at the next request.

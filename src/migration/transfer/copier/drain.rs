@@ -90,7 +90,8 @@ impl Copier {
         self.destinations.clear();
         self.hand_over_by_ms = None;
         if !slots.is_empty() {
-            Uncopied { slots, ..Uncopied::default() }.count(&self.store, &self.lost, &self.news);
+            let uncopied = Uncopied { slots, ..Uncopied::default() };
+            uncopied.count(&self.node.store, &self.lost, &self.news);
         }
     }
 

@@ -4,7 +4,8 @@ use super::*;
 use crate::cluster::{Member, Secret};
 use crate::config::Config;
 use crate::server::Role;
-use crate::store::Policy;
+use crate::state::Server;
+use crate::store::{Policy, Store};
 use tokio::net::{TcpListener, TcpStream};
 
 const OTHER: NodeId = NodeId([2; 20]);
@@ -16,7 +17,7 @@ fn copier() -> Copier {
     let secret = Secret::of(b"key");
     let (cluster, _) = ClusterHandle::new(NodeId([1; 20]), "h:1".into(), secret, Some(1));
     server.cluster.get_or_init(|| cluster.clone());
-    Copier::new(server, cluster, store)
+    Copier::new(server.node_with(&store), cluster)
 }
 
 #[test]

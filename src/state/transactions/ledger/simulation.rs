@@ -11,6 +11,7 @@ use crate::cluster::{Epoch, Fence, NodeId};
 use crate::config::Config;
 use crate::state::clients::client::Client;
 use crate::state::leases::LeaseGate;
+use crate::store::{Policy, Store};
 use fastrand::Rng;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -38,7 +39,10 @@ struct State {
 
 impl State {
     fn new() -> Self {
-        State { ledger: Ledger::new(None), is_applied: false }
+        // The branches have no keys, so all ledgers can share an empty store.
+        static STORE: LazyLock<Arc<Store>> =
+            LazyLock::new(|| Store::new(0, Policy::NoEviction).into());
+        State { ledger: Ledger::new(STORE.clone()), is_applied: false }
     }
 
     fn take_notes(&self, notes: &Mutex<Vec<Vec<u8>>>) {

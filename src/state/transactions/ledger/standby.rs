@@ -10,7 +10,7 @@ use crate::resp::{Args, ArgsBuf, Proto};
 use crate::state::clients::client::Client;
 use crate::state::fields::{join, number, split};
 use crate::state::transactions::note::{Note, Part};
-use crate::store::DATABASES_MAX;
+use crate::store::{DATABASES_MAX, Policy, Store};
 use bytes::BytesMut;
 use std::time::Duration;
 
@@ -118,7 +118,7 @@ pub(crate) fn undecided<'a>(
     notes: impl Iterator<Item = &'a [u8]>,
     lookup: Lookup,
 ) -> Option<Vec<Undecided>> {
-    let ledger = Ledger::new(None);
+    let ledger = Ledger::new(Store::new(0, Policy::NoEviction).into());
     for note in notes {
         ledger.apply_note(note, 0, lookup)?;
     }
@@ -208,11 +208,11 @@ impl Ledger {
 
     /// Protects the keys that a branch has read from expiry and eviction, as far as they are here.
     fn keep_originals(&self, id: u64, branch: &mut Branch) {
-        let (Some(store), Some(work)) = (&self.store, &mut branch.work) else { return };
+        let Some(work) = &mut branch.work else { return };
         let Some(now) = work.now else { return };
         self.hold_expiry(id, work.now);
         for (db, name) in std::mem::take(&mut work.missing) {
-            let original = store.lock_keys(db, now, std::iter::once(&name[..])).freeze(&name);
+            let original = self.store.lock_keys(db, now, std::iter::once(&name[..])).freeze(&name);
             match original {
                 Some(original) => _ = work.originals.insert((db, name), original),
                 None => _ = work.missing.insert((db, name)),
