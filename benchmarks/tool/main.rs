@@ -2,7 +2,10 @@
 //! that stores nothing (which shows the delays of the machine itself), requests at a fixed rate or for skewed keys,
 //! requests that continue while a cluster changes, and a simulation of thousands of members without a network.
 
-#![allow(clippy::disallowed_methods, reason = "`crate::task` is private to Larder, and this has only two tasks")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "`crate::task` is private to Larder, and this has only two tasks"
+)]
 
 mod floor;
 mod paced;

@@ -443,9 +443,9 @@ mod tests {
 
     #[test]
     fn many_short_fields_count_as_much_as_they_take() {
-        let (mut stream, fields) = (Stream::new(), [&b"f"[..]; 4000]);
+        let (mut stream, fields) = (Stream::new(), std::iter::repeat_n(&b"f"[..], 4000));
         let limits = BlockLimits { entries: ENTRIES, bytes: 4096 };
-        stream.log.add(NewId::Exactly(Id::new(1, 1)), fields.into_iter(), 0, limits).unwrap();
+        stream.log.add(NewId::Exactly(Id::new(1, 1)), fields, 0, limits).unwrap();
         let payload = written(&stream);
         let read = |most| {
             let stream = read(kind::STREAM_2, &mut Reader::new(&payload), most)?;

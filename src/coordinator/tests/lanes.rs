@@ -129,6 +129,8 @@ fn a_broken_connection_is_closed_at_the_node_by_a_new_one() {
 fn a_broken_connection_is_closed_through_the_control_link_if_no_new_one_can_be_opened() {
     for lines in [&["KEYS *"][..], &["WATCH k", "MULTI", "KEYS *", "EXEC"]] {
         let bench = Bench::with_members(1, 1);
+        // The interval of the heartbeats on the control link follows this timeout.
+        bench.allow(Duration::from_secs(20));
         let (mut client, fake) = (bench.client(), &bench.fakes[0]);
         let (last, before) = lines.split_last().unwrap();
         for line in before {
@@ -201,6 +203,7 @@ fn a_consumer_that_has_left_is_not_notified() {
 #[test]
 fn a_blocked_read_of_a_stream_times_out_without_an_owner_of_its_slot() {
     let mut bench = Bench::with_members(1, 1);
+    bench.allow(PATIENCE);
     bench.give("k", None);
     bench.settle();
     let (mut client, began) = (bench.client(), Instant::now());
