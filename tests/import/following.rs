@@ -82,7 +82,7 @@ const WRITES: &str = "MSET w1 3 w2 2 w3 1; MSETNX n1 a n2 b; DEL n1 number; RENA
     XAUTOCLAIM events g e 0 0; INCRBYFLOAT float 0.1; HINCRBYFLOAT hash2 a 0.5; SETEX relative 5000 v;
     GETEX w1 EX 7000; EXPIRE set 6000; PUBLISH channel m; MULTI; INCR a; SELECT 7; INCR b; EXEC;
     SWAPDB 7 3; SELECT 15; FLUSHDB; SELECT 0; EVAL redis.call('INCR','a')redis.call('INCR','c') 0;
-    XADD events MAXLEN ~ 10 EVENTUALLY 100 * f v; XTRIM events MINID ~ 200 EVENTUALLY 100; FUNCTION DELETE first";
+    XADD events MAXLEN ~ 10 LIMIT 100 * f v; XTRIM events MINID ~ 200 LIMIT 100; FUNCTION DELETE first";
 
 /// Only newer servers have these commands or options.
 const NEWER_WRITES: [&str; 14] = [

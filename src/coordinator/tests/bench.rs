@@ -16,8 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// The timeout for tests whose subject it is: how long nodes may be silent, and how long requests may wait for a slot.
+/// The coordinator's timeout in tests whose subject it is.
 pub(super) const PATIENCE: Duration = Duration::from_millis(400);
+/// The timeout in other tests. A test that waits in vain must fail before the timeout ends the wait.
+pub(super) const NEVER: Duration = EVENTUALLY.saturating_mul(2);
 
 pub(super) struct Bench {
     pub(super) world: Arc<World>,
@@ -34,13 +36,13 @@ pub(super) fn id(number: usize) -> NodeId {
 }
 
 impl Bench {
-    /// Starts nodes, none of which is a member yet, and a coordinator.
-    pub(super) fn start(nodes: usize, workers: usize) -> Self {
+    /// Starts nodes, none of which is a member yet, and a coordinator. `timeout` is how long nodes may be silent,
+    /// and how long requests may wait for a slot.
+    pub(super) fn start(nodes: usize, workers: usize, timeout: Duration) -> Self {
         let world = Arc::<World>::default();
         let fakes = (0..nodes).map(|number| Fake::start(number, &world)).collect();
         let config = Config::default();
-        // A test that waits in vain must fail before this timeout ends the wait.
-        let backend_ms = 2 * EVENTUALLY.as_millis();
+        let backend_ms = timeout.as_millis();
         for (id, value) in
             [(Setting::BackendTimeoutMs, backend_ms), (Setting::ConnectTimeoutMs, 10_000)]
         {
@@ -59,13 +61,6 @@ impl Bench {
         Bench { world, fakes, table: ClusterTable::default(), cluster, _orders: orders, running }
     }
 
-    /// Changes how long nodes may be silent, and how long requests may wait for a slot.
-    pub(super) fn allow(&self, patience: Duration) {
-        let server = &self.running.as_ref().unwrap().server;
-        let param = Setting::BackendTimeoutMs.param();
-        server.config.set(param, &patience.as_millis().to_string()).unwrap();
-    }
-
     /// Makes all nodes members, from the next table on.
     pub(super) fn admit(&mut self) {
         for (number, fake) in self.fakes.iter().enumerate() {
@@ -76,7 +71,12 @@ impl Bench {
 
     /// Starts nodes as members. The first one owns all slots.
     pub(super) fn with_members(nodes: usize, workers: usize) -> Self {
-        let mut bench = Bench::start(nodes, workers);
+        Bench::with_timeout(nodes, workers, NEVER)
+    }
+
+    /// Does the same with another timeout.
+    pub(super) fn with_timeout(nodes: usize, workers: usize, timeout: Duration) -> Self {
+        let mut bench = Bench::start(nodes, workers, timeout);
         bench.admit();
         bench.publish(&[(0..16384, Some(0))]);
         bench.fakes.iter().for_each(|fake| drop(fake.link(workers - 1)));

@@ -128,9 +128,8 @@ fn a_broken_connection_is_closed_at_the_node_by_a_new_one() {
 #[test]
 fn a_broken_connection_is_closed_through_the_control_link_if_no_new_one_can_be_opened() {
     for lines in [&["KEYS *"][..], &["WATCH k", "MULTI", "KEYS *", "EXEC"]] {
-        let bench = Bench::with_members(1, 1);
         // The interval of the heartbeats on the control link follows this timeout.
-        bench.allow(Duration::from_secs(20));
+        let bench = Bench::with_timeout(1, 1, Duration::from_secs(20));
         let (mut client, fake) = (bench.client(), &bench.fakes[0]);
         let (last, before) = lines.split_last().unwrap();
         for line in before {
@@ -153,8 +152,7 @@ fn a_broken_connection_is_closed_through_the_control_link_if_no_new_one_can_be_o
 
 #[test]
 fn a_connection_for_subscriptions_that_is_stuck_is_opened_again() {
-    let bench = Bench::with_members(1, 1);
-    bench.allow(PATIENCE);
+    let bench = Bench::with_timeout(1, 1, PATIENCE);
     let mut client = bench.client();
     assert_eq!(client.ask("SET k 1"), "+OK");
     bench.fakes[0].ignores_next.store(true, SeqCst);
@@ -202,8 +200,7 @@ fn a_consumer_that_has_left_is_not_notified() {
 
 #[test]
 fn a_blocked_read_of_a_stream_times_out_without_an_owner_of_its_slot() {
-    let mut bench = Bench::with_members(1, 1);
-    bench.allow(PATIENCE);
+    let mut bench = Bench::with_timeout(1, 1, PATIENCE);
     bench.give("k", None);
     bench.settle();
     let (mut client, began) = (bench.client(), Instant::now());

@@ -1,6 +1,6 @@
 //! Links when the table changes: what they announce, and when they end.
 
-use super::bench::{Bench, PATIENCE, id};
+use super::bench::{Bench, NEVER, PATIENCE, id};
 use super::fake::{Fake, wait_for};
 use crate::cluster::Member;
 use std::sync::atomic::Ordering::SeqCst;
@@ -12,8 +12,7 @@ const SOON: Duration = Duration::from_millis(30);
 
 #[test]
 fn every_link_announces_the_table_also_when_it_is_idle() {
-    let mut bench = Bench::with_members(2, 2);
-    bench.allow(PATIENCE);
+    let mut bench = Bench::with_timeout(2, 2, PATIENCE);
     let mut client = bench.client();
     client.send(&["HELLO 3", "GET k"]);
     client.reply();
@@ -56,7 +55,7 @@ fn every_link_announces_the_table_also_when_it_is_idle() {
 #[test]
 fn no_request_comes_before_its_table_is_announced() {
     for after_it_was_down in [false, true] {
-        let mut bench = Bench::start(1, 1);
+        let mut bench = Bench::start(1, 1, NEVER);
         let fake = bench.fakes[0].clone();
         let mut client = bench.client();
         fake.refuses.store(after_it_was_down, SeqCst);
@@ -95,8 +94,7 @@ fn no_request_comes_before_its_table_is_announced() {
 
 #[test]
 fn links_to_nodes_that_are_gone_end() {
-    let mut bench = Bench::with_members(3, 1);
-    bench.allow(PATIENCE);
+    let mut bench = Bench::with_timeout(3, 1, PATIENCE);
     let mut client = bench.client();
     let (first, second) = (bench.fakes[0].link(0), bench.fakes[1].link(0));
     assert_eq!(client.ask("SET k 0"), "+OK");
@@ -189,10 +187,7 @@ fn a_node_that_is_said_to_be_down_fails_at_once() {
 /// The timeout of a request does not start with an earlier one.
 #[test]
 fn each_request_has_its_own_time() {
-    let bench = Bench::with_members(1, 1);
-    bench.allow(Duration::from_secs(2));
-    // Lets the initial limit pass, which applied to the announcement.
-    sleep(2 * PATIENCE);
+    let bench = Bench::with_timeout(1, 1, Duration::from_secs(2));
     let (fake, mut client) = (&bench.fakes[0], bench.client());
     assert_eq!(client.ask("SET k 1"), "+OK");
     let link = fake.link(0);

@@ -1,6 +1,6 @@
 //! Requests while slots move.
 
-use super::bench::{Bench, Client, PATIENCE};
+use super::bench::{Bench, Client, NEVER, PATIENCE};
 use crate::cluster::slot_of;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ const LINES: [&str; 8] = [
 
 #[test]
 fn requests_wait_for_the_first_table() {
-    let mut bench = Bench::start(1, 1);
+    let mut bench = Bench::start(1, 1, NEVER);
     let mut waiting = LINES.map(|line| {
         let mut client = bench.client();
         client.send(&[line]);
@@ -48,7 +48,7 @@ fn requests_wait_for_the_first_table() {
 /// Previously, nobody was asked for the script, and the node replied that there was none.
 #[test]
 fn a_script_is_looked_up_once_there_is_a_table() {
-    let mut bench = Bench::start(1, 1);
+    let mut bench = Bench::start(1, 1, NEVER);
     let mut client = bench.client();
     let digest = "0".repeat(40);
     client.send(&[&format!("EVALSHA {digest} 1 k")]);
@@ -60,8 +60,7 @@ fn a_script_is_looked_up_once_there_is_a_table() {
 
 #[test]
 fn without_a_table_waiting_ends() {
-    let bench = Bench::start(1, 1);
-    bench.allow(PATIENCE);
+    let bench = Bench::start(1, 1, PATIENCE);
     let mut client = bench.client();
     for line in ["GET k", "DBSIZE"] {
         let began = Instant::now();
@@ -72,7 +71,7 @@ fn without_a_table_waiting_ends() {
 
 #[test]
 fn nothing_is_served_without_nodes() {
-    let mut bench = Bench::start(1, 1);
+    let mut bench = Bench::start(1, 1, NEVER);
     let mut client = bench.client();
     bench.publish(&[]);
     for line in LINES {
@@ -167,8 +166,7 @@ fn nothing_overtakes_a_request_without_keys() {
 
 #[test]
 fn waiting_ends() {
-    let mut bench = Bench::with_members(2, 1);
-    bench.allow(PATIENCE);
+    let mut bench = Bench::with_timeout(2, 1, PATIENCE);
     bench.give("k", None);
     bench.settle();
     let mut client = bench.client();
@@ -239,8 +237,7 @@ fn transactions_wait_as_a_whole() {
 
 #[test]
 fn a_transaction_that_waits_in_vain_changes_nothing() {
-    let mut bench = Bench::with_members(2, 1);
-    bench.allow(PATIENCE);
+    let mut bench = Bench::with_timeout(2, 1, PATIENCE);
     bench.give("k", None);
     bench.settle();
     let mut client = bench.client();

@@ -12,8 +12,7 @@ const SOON: Duration = Duration::from_millis(30);
 
 #[test]
 fn a_slow_command_keeps_nobody_else_waiting() {
-    let bench = Bench::with_members(2, 1);
-    bench.allow(PATIENCE);
+    let bench = Bench::with_timeout(2, 1, PATIENCE);
     let fake = bench.fakes[0].clone();
     fake.holds_keys.store(true, SeqCst);
     let (mut slow, mut other) = (bench.client(), bench.client());
@@ -133,8 +132,7 @@ fn slow_links_are_opened_when_they_are_needed() {
 
 #[test]
 fn a_node_that_is_silent_fails_all_links() {
-    let bench = Bench::with_members(1, 1);
-    bench.allow(PATIENCE);
+    let bench = Bench::with_timeout(1, 1, PATIENCE);
     let fake = bench.fakes[0].clone();
     let (mut slow, mut other) = (bench.client(), bench.client());
     assert_eq!(slow.ask("KEYS *"), "*0");

@@ -17,8 +17,7 @@ fn assert_table_waits(bench: &mut Bench) {
 #[test]
 fn a_table_waits_for_a_new_connection() {
     for lines in [&["WATCH a"][..], &["HELLO 3", "GET a"], &["CLIENT TRACKING ON", "GET a"]] {
-        let mut bench = Bench::with_members(1, 1);
-        bench.allow(100 * WAIT_MAX);
+        let mut bench = Bench::with_timeout(1, 1, 100 * WAIT_MAX);
         bench.fakes[0].holds_openings.store(true, SeqCst);
         let mut client = bench.client();
         client.send(lines);
@@ -29,8 +28,7 @@ fn a_table_waits_for_a_new_connection() {
 
 #[test]
 fn a_table_waits_for_the_later_stages_of_a_transaction() {
-    let mut bench = Bench::with_members(2, 1);
-    bench.allow(100 * WAIT_MAX);
+    let mut bench = Bench::with_timeout(2, 1, 100 * WAIT_MAX);
     bench.give("b", Some(1));
     bench.settle();
     let mut client = bench.client();
@@ -48,8 +46,7 @@ fn a_table_waits_for_the_later_stages_of_a_transaction() {
 #[test]
 fn a_write_that_waits_for_its_slot_outlives_its_client() {
     for tracking in ["OFF", "ON"] {
-        let mut bench = Bench::with_members(2, 1);
-        bench.allow(100 * WAIT_MAX);
+        let mut bench = Bench::with_timeout(2, 1, 100 * WAIT_MAX);
         let (mut client, mut other) = (bench.client(), bench.client());
         let id = client.ask("CLIENT ID").replace(':', "");
         assert_eq!(client.ask(&format!("CLIENT TRACKING {tracking}")), "+OK");
