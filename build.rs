@@ -42,6 +42,10 @@ fn commit() -> Option<String> {
     {
         return Some(given);
     }
+    // If a debug build named its commit, each commit would compile Larder and its tests again.
+    if env::var("PROFILE").is_ok_and(|profile| profile == "debug") {
+        return Some("debug build".to_owned());
+    }
     if let Ok(about) = fs::read_to_string(".cargo_vcs_info.json") {
         return about.split('"').skip_while(|word| *word != "sha1").nth(2).map(str::to_owned);
     }
