@@ -1,15 +1,16 @@
 //! A row as the command table writes it.
 //!
-//! Released programs may construct a [`Command`], so that type cannot get another field. The table therefore consists
-//! of the private [`Row`], from which the public rows are derived at compile time. Code that must treat a command in
-//! its own way reads a column of the row, and never compares the name: `tests/tidy/names.rs` checks that.
+//! Programs that use a released version of this crate may construct a [`Command`], so that type cannot get another
+//! field. The table therefore consists of the private [`Row`], from which the public rows are derived at compile time.
+//! Code outside the commands reads a column of the row instead of comparing the name. `tests/tidy/names.rs` checks that,
+//! and lists the exceptions.
 
 use super::row::{Check, Command, Handler, Run};
 use crate::spec::{Apart, Each, Group, Keys, Lock, Merge, Route, Spec, flag};
 use crate::state::Topic;
 
-/// How a command runs if its keys are on several nodes and depend on each other. `coordinator/transaction/across.rs`
-/// and `tools/import/across.rs` implement each strategy.
+/// How a command runs if its keys are on several nodes and depend on each other. Transactions
+/// (`coordinator/transaction/across.rs`) and imports (`tools/import/across.rs`) choose their steps by it.
 #[derive(Clone, Copy)]
 pub(crate) enum Across {
     /// Runs on copies of the values, and changes no key.
@@ -153,7 +154,7 @@ pub(crate) enum Outage {
     WorksUntilGranted,
 }
 
-/// A command or subcommand. Only `spec` and `run` are public.
+/// A command or subcommand. Its public row has `spec`, `run` and the subcommands.
 pub(super) struct Row {
     pub(super) spec: Spec,
     pub(super) run: Run,

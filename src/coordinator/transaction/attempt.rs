@@ -1,7 +1,8 @@
-//! One attempt of a transaction across nodes: locks on slots, and two-phase commit. `txn.rs` has the order of its calls.
+//! One attempt of a transaction across nodes: locks on slots, and two-phase commit. `txn.rs` says in which order the
+//! methods of an attempt are called.
 //!
-//! While an attempt holds locks, it must not wait for anything on the shared links: a request that waits for one of
-//! these locks may be ahead of it there.
+//! While an attempt holds locks, it must not wait for a reply on the links that all clients of its worker share. An
+//! earlier request on such a link may be waiting for one of these locks, and both would wait for good.
 
 mod tracking;
 
@@ -131,7 +132,7 @@ pub(super) struct Findings {
 /// What the nodes have been told.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// They may give the attempt up. One that only reads goes from here to its commit.
+    /// They may give the attempt up. An attempt that only reads skips the next phase.
     Open,
     /// They have been asked for their promise to commit.
     Prepared,

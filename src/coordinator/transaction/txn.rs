@@ -5,23 +5,26 @@
 //! | phase | calls | what the nodes hold afterwards |
 //! | --- | --- | --- |
 //! | open | `lock`, `send`, `send_part`, `ask` and `replies`, in any order | locks, and writes that nobody else sees |
-//! | prepared | `prepare`; optional, for a last check such as that of WATCH | the same, with a promise to commit |
+//! | prepared | `prepare`, if a last check such as that of WATCH follows; `commit` calls it anyway | the same, and their promise to commit if there are writes |
 //! | committing | `commit` or `commit_for` | nothing: they have executed the writes |
 //!
-//! The function may return at any time. An attempt that has not committed is aborted then, and has changed nothing. So
-//! the function must have no effect of its own before the commit. If it returns a [`Halt`], that decides what follows:
+//! The function may return at any time. An attempt that has not committed is then aborted, and has changed no key.
+//! Whatever else the function does must be safe to repeat. If it returns a [`Halt`], that halt decides what follows:
 //!
 //! | halt | what follows |
 //! | --- | --- |
 //! | `Conflict` | another attempt, which waits for its locks |
-//! | `Again` | another attempt, after a new slot table or a pause |
+//! | `Again` | another attempt, after a new slot table or a pause. If the waiting takes too long, CLUSTERDOWN |
 //! | `Overrun` | another attempt, in which scripts wait for each reply |
 //! | `Unlinked` | another attempt, once the link is identified |
-//! | `Fail` | the client gets the error, unless a failover may end it, or a script has to see that memory is full |
+//! | `Fail` with CLUSTERDOWN | the same as `Again` if a failover may help, and otherwise that error |
+//! | `Fail` with OOM | one more attempt if a script needed the memory, so that the script gets the error |
+//! | any other `Fail` | the client gets the error |
 //! | `InDoubt` | never another attempt, since this one may have committed. The client is told so |
 //!
-//! The first attempt takes locks as it needs them, and never waits for one. After a conflict, an attempt first takes all
-//! locks that were needed so far, node by node in the order of their ids. Only then does it wait, so there is no deadlock.
+//! The first attempt takes locks as it needs them, and never waits for one. After a conflict, an attempt begins by
+//! waiting for all locks that were needed so far, node by node in the order of their ids. It never waits for a later
+//! lock, so there is no deadlock. After repeated conflicts, it locks whole nodes.
 
 use super::attempt::{Attempt, Findings, Halt, Room, identify_link};
 use crate::coordinator::router::Router;

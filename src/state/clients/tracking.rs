@@ -143,7 +143,7 @@ impl Caching {
     }
 
     /// Ends the effect of CLIENT CACHING after a request. CLIENT commands do not end it, but requests that fail do.
-    /// `name` is the full name of the command, empty if there is none.
+    /// `spec` is `None` if the request names no valid command.
     pub(crate) fn end_command(&mut self, spec: Option<&Spec>) {
         self.is_given &= spec.is_some_and(|spec| spec.has(flag::KEEPS_CACHING));
     }

@@ -138,6 +138,7 @@ pub(super) async fn execute(
         let done = spawn_blocking(move || job.run(&mut Scratch::default())).await;
         done.map_err(|_| Error::new("ERR the reply can't be computed"))??
     };
+    // Of the other strategies, only SORT stores a result.
     let event = if let Across::Store { event } = found.across { event } else { "l:sortstore" };
     match (target.filter(|_| !reply.starts_with(b"-")), result) {
         (Some(key), Some(value)) => nodes.put(key, value, event).await?,
