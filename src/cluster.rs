@@ -227,6 +227,7 @@ pub(crate) use status::{ClusterView, Description, MERGE_ADVICE, Machine};
 pub use status::{MemberState, MemberStatus, Status};
 pub(crate) use table::ClusterTable;
 pub(crate) use table::annex::Annex;
+pub(crate) use table::placement::quotas;
 pub(crate) use table::runs::SlotRuns;
 pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Update};
 pub use voters::{

@@ -20,6 +20,7 @@ pub mod hyperloglog;
 pub mod list;
 pub mod pack;
 pub(crate) mod prefetch;
+mod relocate;
 #[cfg(test)]
 pub(crate) mod samples;
 pub mod set;
@@ -31,6 +32,7 @@ pub mod zset;
 pub use data::{Collection, Data, Due, Object};
 pub use hash::{Hash, HashRef};
 pub use list::{End, List, ListRef};
+pub(crate) use relocate::{Cursor, Relocate};
 pub use set::{Set, SetRef};
 pub use stream::Stream;
 pub use zset::{Zset, ZsetRef};

@@ -46,7 +46,7 @@ pub(crate) use admin::config::{
 };
 pub(crate) use admin::latency::no_samples;
 pub(crate) use admin::leaving::{Caches, needs_authority, remove_node};
-pub(crate) use admin::metadata::{NOT_UPGRADED, edit as metadata_edit};
+pub(crate) use admin::metadata::{NOT_UPGRADED, Undo, edit as metadata_edit};
 pub(crate) use admin::saving::can_save;
 pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 #[cfg(test)]

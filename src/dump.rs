@@ -26,7 +26,7 @@ mod write;
 
 pub use compat::{Decoded, decode, encode, encode_whole};
 pub use limits::Limits;
-pub(crate) use portions::{Assembly, Portions, append_part};
+pub(crate) use portions::{Assembly, Portions, append_part, append_shifted, with_shifted_fields};
 #[cfg(any(test, fuzzing))]
 pub use rdb::decode_file;
 pub(crate) use read::Refusal;

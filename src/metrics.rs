@@ -28,6 +28,7 @@ use crate::server::{
     LoopbackConnector, Pending, PendingLimits, Registration, Role, Running, Server, bind_tcp,
     log_failed_handshake,
 };
+use crate::stats::unix_us;
 use crate::task::spawn_blocking;
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::{Bytes, BytesMut};
@@ -425,7 +426,7 @@ impl Source {
         let (report, slow, doctor) =
             tokio::join!(self.report(&[]), self.ask(&slow::REQUEST), doctor);
         let report = report?;
-        live.chart(&report, began, self.server.now_us() / 1000);
+        live.chart(&report, began, unix_us() / 1000);
         if let Some(reply) = doctor {
             live.symptoms.note_doctor(reply.ok());
         }

@@ -22,6 +22,7 @@ mod info;
 mod matching;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod model;
+mod positions;
 mod query;
 mod record;
 mod reply;
@@ -44,6 +45,6 @@ pub(crate) use request::{Request, TIMEOUT_DEFAULT};
 pub(crate) use scan::{Scope, answer};
 pub(crate) use schema::Schema;
 
-/// The names under which RDB files of Redis have indexes, and the dictionaries for spelling.
-pub(crate) const RDB_MODULES: [&str; 2] = ["ft_index0", "scdtype00"];
+/// The names under which RDB files of Redis have indexes and the dictionaries for spelling, and those of Valkey indexes.
+pub(crate) const RDB_MODULES: [&str; 3] = ["ft_index0", "scdtype00", "Vk-Search"];
 pub(crate) const NOT_IN_FILES: &str = "Search indexes are not read from a file: run FT.CREATE again, or import from the running server.";

@@ -11,6 +11,7 @@ mod colocation;
 mod compat;
 mod connection;
 mod cores;
+mod defragment;
 pub(crate) mod descriptors;
 mod dispatch;
 pub(crate) mod export;

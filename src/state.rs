@@ -65,6 +65,7 @@ use crate::config::{Config, Setting};
 use crate::resp::Args;
 use crate::script::Scripts;
 use crate::spec::Entry;
+use crate::stats::clock::to_unix;
 use crate::stats::{Event, Events, Sample, SlowLog, Stats, WallClock, WorkerStats, now_us};
 use crate::store::{Keyspace, Store};
 use durability::saves::Saves;
@@ -283,7 +284,7 @@ impl Server {
         NodeHandle { server: self.clone(), state }
     }
 
-    /// Returns the time in microseconds since 1970.
+    /// Returns the time in microseconds since 1970, without the steps of the system's clock since the start.
     pub fn now_us(&self) -> u64 {
         now_us()
     }
@@ -328,7 +329,9 @@ impl Server {
 
     /// Returns the Unix time of the latest snapshot of this run, or else of its start.
     pub(crate) fn last_save(&self) -> u64 {
-        self.save_status().last.map_or(self.started_unix, |saved| saved.unix_s)
+        self.save_status()
+            .last
+            .map_or(to_unix(self.started_unix * 1000) / 1000, |saved| saved.unix_s)
     }
 
     /// Returns how often a connection has moved from one worker to another.
@@ -366,7 +369,10 @@ impl Server {
     }
 
     fn note_event(&self, event: Event, ns: u64) {
-        self.events.note(event, Sample { unix_s: now_us() / 1_000_000, ms: ns / 1_000_000 });
+        self.events.note(
+            event,
+            Sample { unix_s: crate::stats::unix_us() / 1_000_000, ms: ns / 1_000_000 },
+        );
     }
 
     /// Calls a function, and records an event if it took long. Reads the clock only if events are recorded.

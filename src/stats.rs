@@ -4,6 +4,7 @@
 //! them up.
 
 mod cgroup;
+pub(crate) mod clock;
 mod counter;
 mod events;
 mod histogram;
@@ -14,12 +15,12 @@ mod sparkline;
 mod timestamp;
 mod transactions;
 
+pub(crate) use clock::{now_us, unix_us};
 pub use counter::add;
 pub use events::{Event, Events, Sample, Series};
 pub use histogram::{Histogram, Snapshot};
 pub use slowlog::SlowLog;
 pub(crate) use slowlog::redacted;
-pub(crate) use timestamp::now_us;
 pub use timestamp::{Timestamp, WallClock};
 pub(crate) use transactions::{CommonPrefix, TransactionStats};
 

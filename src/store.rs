@@ -14,6 +14,7 @@ mod classes;
 mod compat;
 mod compression;
 mod content;
+mod defragment;
 mod effect;
 mod entry;
 mod error;
@@ -55,6 +56,7 @@ pub use budget::Budget;
 pub use compat::*;
 pub(crate) use compression::codec::Compressed;
 pub(crate) use compression::{Compression, Insistence, VALUE_BYTES};
+pub(crate) use defragment::Defragmentation;
 pub use effect::Effect;
 pub use error::Error;
 pub(crate) use events::Interest;
@@ -94,7 +96,7 @@ use usage::Usage;
 use crate::slot::{SlotSet, slot_of};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 /// Maximum number of bytes that a new entry takes in addition to its key and value: its header, and the unused part of
 /// its cell.
@@ -122,6 +124,7 @@ pub struct Store {
     reaper: Reaper,
     /// The number of the journal's readers.
     feeds: AtomicUsize,
+    pub(crate) is_defragmenting: AtomicBool,
     pub(crate) fills: Fills,
     pub(crate) compression: Arc<Compression>,
     /// The workers that wait for a shard.
@@ -179,6 +182,7 @@ impl Store {
             reclaim,
             reaper,
             feeds: AtomicUsize::new(0),
+            is_defragmenting: AtomicBool::new(false),
             fills: Fills::default(),
             compression,
             waits,

@@ -23,6 +23,7 @@ use super::stop::{self, Phase};
 use super::table::{ClusterTable, Epoch, NodeId};
 use super::voters::{VoterOrder, outage};
 use crate::report::{ClusterReport, Standbys};
+use crate::stats::unix_us;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -237,7 +238,7 @@ impl ClusterHandle {
             // The lease may have ended since the membership last checked.
             service.note_lease(now, fences.current().until_ms());
         }
-        let mut report = service.report(now, crate::stats::now_us() / 1_000_000);
+        let mut report = service.report(now, unix_us() / 1_000_000);
         let view = self.views.borrow();
         let rescue = view.status.as_ref().and_then(Status::rescue);
         let has_own_problem =

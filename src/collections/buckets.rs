@@ -16,6 +16,7 @@ mod tests;
 use super::pack::{self, allocated, reserve, shrink};
 use super::prefetch::{CACHED_BYTES_MAX, prefetch, prefetch_all};
 use super::shared::{self, Page, Shared};
+use crate::collections::relocate::{Cursor, Relocate};
 use siphasher::sip::SipHasher13;
 use smallvec::SmallVec;
 use std::hash::{BuildHasher, RandomState};
@@ -485,5 +486,11 @@ impl Seed {
     #[inline]
     pub fn hash(self, member: &[u8]) -> u64 {
         SipHasher13::new_with_keys(self.0, self.1).hash(member)
+    }
+}
+
+impl<R> Relocate for Buckets<R> {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        cursor.items(&mut self.segments);
     }
 }

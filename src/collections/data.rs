@@ -2,6 +2,7 @@
 
 use super::pack::allocated;
 use super::{Hash, HashRef, Kind, List, ListRef, Set, SetRef, Stream, Zset, ZsetRef};
+use crate::collections::relocate::{Cursor, Relocate};
 
 /// Upkeep that a collection needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -338,5 +339,18 @@ impl Data for Stream {
 
     fn into_object(self) -> Object {
         Object::Stream(self.into())
+    }
+}
+
+impl Relocate for Object {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        match self {
+            Object::List(List::Big(list)) => list.relocate(cursor),
+            Object::Set(Set::Big(set)) => set.relocate(cursor),
+            Object::Hash(Hash::Big(hash)) => hash.relocate(cursor),
+            Object::Zset(Zset::Big { set, .. }) => set.relocate(cursor),
+            Object::Stream(stream) => stream.relocate(cursor),
+            _ => {}
+        }
     }
 }

@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod tests;
 
+use crate::collections::relocate::{Cursor, Relocate};
 use std::ops::Range;
 
 use super::pack;
@@ -397,5 +398,11 @@ impl List {
                 Self::new()
             }
         }
+    }
+}
+
+impl Relocate for BigList {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.tree.relocate(cursor);
     }
 }

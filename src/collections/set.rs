@@ -5,6 +5,7 @@ mod tests;
 
 use super::buckets::{Buckets, Location, Records, Seed};
 use super::pack::{self, PACKED_MAX, allocated};
+use crate::collections::relocate::{Cursor, Relocate};
 use crate::short;
 use std::ops::Range;
 
@@ -345,4 +346,10 @@ fn is_integer(member: &[u8]) -> bool {
     let digits = member.strip_prefix(b"-").unwrap_or(member);
     let is_canonical = member == b"0" || matches!(digits, [b'1'..=b'9', ..]);
     is_canonical && std::str::from_utf8(member).is_ok_and(|text| text.parse::<i64>().is_ok())
+}
+
+impl Relocate for BigSet {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.members.relocate(cursor);
+    }
 }

@@ -6,6 +6,7 @@
 mod tests;
 
 use super::pack::allocated;
+use crate::collections::relocate::{Cursor, Relocate};
 use std::ops::Deref;
 use triomphe::Arc;
 
@@ -28,6 +29,12 @@ pub(super) fn copy<T: Clone>(items: &Vec<T>) -> Vec<T> {
 pub(super) struct Shared<T>(Option<Arc<Items<T>>>);
 
 struct Items<T>(Vec<T>);
+
+impl<T> Default for Items<T> {
+    fn default() -> Self {
+        Items(Vec::new())
+    }
+}
 
 impl<T: Clone> Clone for Items<T> {
     #[cold]
@@ -97,6 +104,15 @@ impl<T: Clone> Shared<T> {
             self.0 = None;
         }
         result
+    }
+
+    /// Moves the vector unless it is shared, and returns the items whose own memory may be moved.
+    pub(super) fn move_buffer(&mut self, cursor: &mut Cursor) -> &mut [T] {
+        let Some(Items(items)) = self.0.as_mut().and_then(|it| cursor.move_arc(it)) else {
+            return &mut [];
+        };
+        cursor.move_buffer(items);
+        items
     }
 
     #[inline]
@@ -195,6 +211,22 @@ impl Page {
         match self {
             Page::Small(bytes) => bytes,
             Page::Large(bytes) => bytes.vec_mut(),
+        }
+    }
+}
+
+impl<T: Clone + Relocate> Relocate for Shared<T> {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        let items = self.move_buffer(cursor);
+        cursor.items(items);
+    }
+}
+
+impl Relocate for Page {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        match self {
+            Page::Small(bytes) => cursor.move_buffer(bytes),
+            Page::Large(bytes) => _ = bytes.move_buffer(cursor),
         }
     }
 }

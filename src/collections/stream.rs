@@ -20,6 +20,7 @@ mod value;
 mod varint;
 
 use super::pack::allocated;
+use crate::collections::relocate::{Cursor, Relocate};
 pub use block::{Entry, Fields};
 pub use delivery::{Claim, Claimed, GroupMut};
 use group::Group;
@@ -217,4 +218,10 @@ impl Stream {
 /// Returns the last id that every group has read.
 fn read_by_all(groups: &Names<Group>) -> Id {
     groups.all().map(|group| group.last).min().unwrap_or(Id::MAX)
+}
+
+impl Relocate for Stream {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        cursor.all([&mut self.log, &mut self.groups]);
+    }
 }

@@ -18,6 +18,7 @@ mod tests;
 
 use super::prefetch::CACHED_BYTES_MAX;
 use super::shared::Page;
+use crate::collections::relocate::{Cursor, Relocate};
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -372,5 +373,11 @@ impl<L: Layout> Tree<L> {
     /// Returns the records of a range of ranks, the last one first.
     pub fn iter_back(&self, ranks: Range<usize>) -> Backwards<'_, L> {
         Backwards::new(self, ranks)
+    }
+}
+
+impl<L: Layout> Relocate for Tree<L> {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.root.relocate(cursor);
     }
 }

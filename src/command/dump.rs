@@ -9,10 +9,13 @@ use super::types::extensions::check_level;
 use super::types::hashes::listpack_max;
 use super::types::sets::intset_max;
 use super::types::zsets;
+use crate::dump::with_shifted_fields;
 use crate::dump::{
     Limits, OwnedValue, Refusal, StreamFormat, Unreadable, decode_or_explain, encode_as,
 };
 use crate::resp::{Args, Error, Reply};
+use crate::stats::clock::{from_unix, stepped_ms};
+use crate::store::ValueRef;
 use crate::store::{Access, Classes, Expiry};
 use bytes::Bytes;
 
@@ -21,6 +24,12 @@ const EXISTS: Error = Error::new("BUSYKEY Target key name already exists.");
 const UNLIMITED_MAX: usize = 4 << 30;
 const TOO_LARGE: Error = Error::new("TOOLARGE the value takes more memory than that");
 
+/// Encodes a value, with the deadlines of its fields in Unix time.
+fn payload(value: ValueRef<'_>, format: StreamFormat) -> Bytes {
+    let shifted = with_shifted_fields(value, stepped_ms());
+    encode_as(shifted.as_ref().map_or(value, OwnedValue::value), format).into()
+}
+
 pub(super) fn dump(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -28,7 +37,7 @@ pub(super) fn dump(
 ) -> Result<(), Error> {
     let format = stream_format(cx.server);
     match cx.keyspace.inspect(key(args), Access::Read) {
-        Some(view) => reply.bulk_shared(&Bytes::from(encode_as(view.value, format))),
+        Some(view) => reply.bulk_shared(&payload(view.value, format)),
         None => reply.null(),
     }
     Ok(())
@@ -43,7 +52,7 @@ pub(super) fn dump_limited(
     let bytes_max = number(args.at(3))?;
     match cx.keyspace.inspect(args.at(2), Access::Read) {
         Some(view) if view.charged as u64 > bytes_max => return Err(TOO_LARGE),
-        Some(view) => reply.bulk_shared(&Bytes::from(encode_as(view.value, StreamFormat::Old))),
+        Some(view) => reply.bulk_shared(&payload(view.value, StreamFormat::Old)),
         None => reply.null(),
     }
     Ok(())
@@ -93,7 +102,7 @@ fn expiry(arg: &[u8], absolute: bool, now: u64) -> Result<u64, Error> {
     let ttl = ttl.map_err(|_| Error::new("ERR Invalid TTL value, must be >= 0"))?;
     // No integer in a request can express a later time, so the key could not be copied to another node.
     let latest = i64::MAX as u64;
-    Ok(if ttl == 0 || absolute { ttl } else { now.saturating_add(ttl).min(latest) })
+    Ok(if ttl == 0 || absolute { from_unix(ttl) } else { now.saturating_add(ttl).min(latest) })
 }
 
 pub(super) fn restore(
@@ -124,6 +133,7 @@ pub(super) fn restore(
         }
     })?;
     check_level(cx, value.value())?;
+    let value = with_shifted_fields(value.value(), -stepped_ms()).unwrap_or(value);
     if expires_at > 0 && expires_at <= cx.now() {
         if cx.keyspace.remove(key) {
             cx.keyspace.notify(Classes::GENERIC, "del", key);

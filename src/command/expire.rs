@@ -3,6 +3,7 @@
 use super::options::{int, key, upper};
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};
+use crate::stats::clock::{from_unix, to_unix};
 use crate::store::{Access, Classes, Expiry};
 
 /// The unit of a time argument.
@@ -31,10 +32,14 @@ impl Unit {
         }
     }
 
-    /// Converts a time to Unix milliseconds; `None` if it is out of range.
+    /// Converts a time to a deadline in milliseconds; `None` if it is out of range.
     pub(super) fn at(self, number: i64, now: u64) -> Option<i64> {
         let ms = number.checked_mul(self.ms)?;
-        if self.absolute { Some(ms) } else { ms.checked_add(now as i64) }
+        match self.absolute {
+            true if ms > 0 => Some(from_unix(ms as u64) as i64),
+            true => Some(ms),
+            false => ms.checked_add(now as i64),
+        }
     }
 }
 
@@ -181,7 +186,7 @@ pub(super) fn expiretime(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    time_of(cx, args, reply, |at, _| at.saturating_add(500) / 1000);
+    time_of(cx, args, reply, |at, _| to_unix(at).saturating_add(500) / 1000);
     Ok(())
 }
 
@@ -190,7 +195,7 @@ pub(super) fn pexpiretime(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    time_of(cx, args, reply, |at, _| at);
+    time_of(cx, args, reply, |at, _| to_unix(at));
     Ok(())
 }
 

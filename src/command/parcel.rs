@@ -6,21 +6,18 @@
 use super::admin::larder::number;
 use super::row::Context;
 use crate::collections::Collection;
-use crate::dump::{Assembly, Limits, OwnedValue, append_part};
-use crate::journal::shifted;
+use crate::dump::{Assembly, Limits, OwnedValue, append_shifted};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
+use crate::stats::clock::{SHIFT_MIN_MS, shifted, stepped_ms};
 use crate::store::{Access, Expiry, Form, KeyView, Keyspace, ValueRef};
 use bytes::{Buf, BufMut, Bytes};
 
 const DAMAGED: Error = Error::new("ERR Bad data format");
 const FORMS: [Form; 4] = [Form::Natural, Form::Raw, Form::Embedded, Form::Single];
 
-/// Clocks that differ by more do not count as the same, as when slots move.
-const SKEW_MS: u64 = 1000;
-
 struct Header {
-    /// The sender's time; 0 in a scratch store.
+    /// The sender's Unix time; 0 in a scratch store.
     sent_at: u64,
     /// 0 if it does not expire.
     expires_at: u64,
@@ -30,13 +27,13 @@ struct Header {
 }
 
 fn pack(view: &KeyView<'_>, frequency: Option<u8>, now: u64) -> Bytes {
-    let mut parcel = Vec::new();
-    parcel.put_u64(now);
-    parcel.put_u64(view.expires_at.unwrap_or(0));
+    let (mut parcel, stepped_ms) = (Vec::new(), stepped_ms());
+    parcel.put_u64(shifted(now, stepped_ms));
+    parcel.put_u64(shifted(view.expires_at.unwrap_or(0), stepped_ms));
     parcel.put_u32(u32::try_from(view.charged).unwrap_or(u32::MAX));
     parcel.put_u8(FORMS.iter().position(|&form| form == view.form).unwrap_or(0) as u8);
     parcel.put_u16(frequency.map_or(u16::MAX, u16::from));
-    append_part(&mut parcel, view.value);
+    append_shifted(&mut parcel, view.value, stepped_ms);
     parcel.into()
 }
 
@@ -117,13 +114,15 @@ pub(super) fn put(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (key, (header, part)) = (args.at(2), unpack(args.at(3)).ok_or(DAMAGED)?);
-    let is_skewed = cx.now().min(header.sent_at) > 0 && cx.now().abs_diff(header.sent_at) > SKEW_MS;
-    let shift_ms = if is_skewed { cx.now() as i64 - header.sent_at as i64 } else { 0 };
+    let (now, stepped_ms) = (cx.now(), stepped_ms());
+    let is_skewed = now.min(header.sent_at) > 0
+        && shifted(now, stepped_ms).abs_diff(header.sent_at) >= SHIFT_MIN_MS as u64;
+    let shift_ms = if is_skewed { now as i64 - header.sent_at as i64 } else { -stepped_ms };
     let mut assembly =
         Assembly::new(Limits { bytes: u32::MAX as usize, ..Limits::default() }, shift_ms);
     assembly.add(part).map_err(|_| DAMAGED)?;
     let value = assembly.finish().map_err(|_| DAMAGED)?;
-    let expires_at = if header.expires_at == 0 { 0 } else { shifted(header.expires_at, shift_ms) };
+    let expires_at = shifted(header.expires_at, shift_ms);
     cx.keyspace.make_room(key.len() + value.bytes())?;
     match value {
         _ if (1..=cx.now()).contains(&expires_at) => _ = cx.keyspace.remove(key),

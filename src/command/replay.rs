@@ -154,9 +154,9 @@ impl Replay {
         Replay { index, receiver: Receiver::new(store, 0), session }
     }
 
-    /// Adds milliseconds to the sender's times.
-    pub(crate) fn shifted(self, shift_ms: i64) -> Self {
-        Replay { receiver: Receiver::new(self.receiver.store().clone(), shift_ms), ..self }
+    /// Sets the milliseconds that are added to the sender's times.
+    pub(crate) fn set_shift(&mut self, shift_ms: i64) {
+        self.receiver.set_shift(shift_ms);
     }
 
     /// Lets the store compress values that do not fit otherwise.

@@ -4,6 +4,7 @@ use crate::resp::{Args, Error, Proto, Reply};
 use crate::spec::Spec;
 use crate::spec::flag;
 use crate::state::{BlockingRequest, Server, Session};
+use crate::stats::clock::unix_at;
 use crate::store::{self, Keyspace, Value};
 use std::ops::Deref;
 use std::time::Duration;
@@ -141,9 +142,14 @@ impl<'a, 's> Context<'a, 's> {
         Context { server, session, keyspace, ready: Vec::new() }
     }
 
-    /// Returns the current time, in Unix milliseconds.
+    /// Returns the current time, in Unix milliseconds without the steps of the system's clock since the start.
     pub fn now(&self) -> u64 {
         self.keyspace.now
+    }
+
+    /// Returns the current time as clients see it. The journal repeats a change of a stream at that very time.
+    pub(crate) fn unix_ms(&self) -> u64 {
+        if self.keyspace.is_replaying { self.now() } else { unix_at(self.now()) }
     }
 }
 

@@ -9,6 +9,7 @@ use crate::filesystem::Draft;
 use crate::resp::renames::{Name, RENAMES};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
+use crate::stats::clock::to_unix;
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::fs;
 use std::io::{self, Write};
@@ -120,7 +121,7 @@ pub(super) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
         // As far as this process may.
         drop(fchown(&draft.file, None, Some(old.gid())));
         drop(fchown(&draft.file, Some(old.uid()), None));
-        draft.file.set_permissions(old.permissions())?;
+        crate::filesystem::set_permissions(&draft.file, old.permissions())?;
     }
     draft.file.write_all(text)?;
     draft.commit()
@@ -287,8 +288,8 @@ pub(super) fn log(
         reply.bulk(&entry.client);
         for (name, number) in [
             ("entry-id", entry.id),
-            ("timestamp-created", entry.first_ms),
-            ("timestamp-last-updated", entry.last_ms),
+            ("timestamp-created", to_unix(entry.first_ms)),
+            ("timestamp-last-updated", to_unix(entry.last_ms)),
         ] {
             reply.bulk(name.as_bytes());
             reply.int(number as i64);

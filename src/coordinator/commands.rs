@@ -5,6 +5,7 @@ mod atomic;
 pub(super) mod blocking;
 mod exec;
 mod export;
+mod flushing;
 mod killing;
 mod leaving;
 mod lookups;
@@ -394,6 +395,9 @@ impl Coordinator {
                 let since = Self::first_try(call);
                 self.run_plan(call, found, args, since, Ok(Planned::Local))
             }
+            Route::LocalAndNodes(_) if found.runner == Runner::EditSettings => self
+                .configure_standbys(call, args)
+                .unwrap_or_else(|| self.distribute(call, found, args)),
             Route::Split(_)
             | Route::Combine
             | Route::AllNodes(_)

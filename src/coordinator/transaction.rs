@@ -15,32 +15,30 @@ use crate::command::Found;
 use crate::command::scripting::program::Catalog;
 use crate::resp::ArgsBuf;
 use crate::server::Client;
-use crate::stats::Timestamp;
 use attempt::{Attempt, Mode, Room, When};
+use bytes::Bytes;
 use std::rc::Rc;
 use std::sync::Arc;
 use txn::Txn;
 
-/// Executes a request for a database in a transaction, and replies.
+/// Executes a request for a database in a transaction. Returns the reply.
 pub(super) async fn run_transaction(
-    router: Rc<Router>,
-    client: Arc<Client>,
-    caller: Caller,
+    router: &Rc<Router>,
+    client: &Arc<Client>,
+    caller: &Caller,
     (found, request, db): (Found, ArgsBuf, u8),
-) {
+) -> Bytes {
     let room = if found.row.run.runs.is_some() { Room::Unneeded } else { Room::Needed };
-    let (txn, mode) = (Txn::new(&router, caller.is_quiet, room), Mode::new(db, caller.proto()));
+    let (txn, mode) = (Txn::new(router, caller.is_quiet, room), Mode::new(db, caller.proto()));
     let run = async |attempt: &mut Attempt| {
         let args = request.args();
         let origin = match found.row.run.runs {
             Some(_) => {
-                script::run(attempt, (&client, &mut Catalog::default()), (found, args), mode)
-                    .await?
+                script::run(attempt, (client, &mut Catalog::default()), (found, args), mode).await?
             }
             None => command::submit(attempt, (found, args), mode, When::AtCommit).await?,
         };
-        Ok(origin.reply(mode.proto, &attempt.commit_for(&client).await?))
+        Ok(origin.reply(mode.proto, &attempt.commit_for(client).await?))
     };
-    let reply = txn.complete(run).await.unwrap_or_else(|failure| failure.encode());
-    caller.answer(&reply, Timestamp::now());
+    txn.complete(run).await.unwrap_or_else(|failure| failure.encode())
 }

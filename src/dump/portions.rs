@@ -25,7 +25,7 @@ mod tests;
 pub(crate) use assembly::Assembly;
 
 use super::scalars::{number, string};
-use super::{OwnedValue, Unreadable};
+use super::{Limits, OwnedValue, Unreadable};
 use crate::collections::Collection;
 use crate::store::ValueRef;
 use bytes::Bytes;
@@ -60,6 +60,8 @@ struct Cursor {
     /// A byte of a string, a rank, or the cursor of a scan.
     at: u64,
     stream: streams::Cursor,
+    /// What is added to the deadlines of fields.
+    shift_ms: i64,
 }
 
 /// What a portion may still take.
@@ -85,6 +87,12 @@ impl Room {
 impl Portions {
     pub(crate) fn new(value: OwnedValue) -> Self {
         Portions { value, cursor: Cursor::default() }
+    }
+
+    /// Adds milliseconds to the deadlines of fields.
+    pub(crate) fn shifted(mut self, shift_ms: i64) -> Self {
+        self.cursor.shift_ms = shift_ms;
+        self
     }
 
     /// Returns whether the value is a string that is cheaper to share than to copy.
@@ -113,7 +121,22 @@ impl Portions {
 
 /// Appends a whole value as a single portion.
 pub(crate) fn append_part(out: &mut Vec<u8>, value: ValueRef<'_>) {
-    write(out, value, &mut Cursor::default(), Room { end: usize::MAX, elements: usize::MAX });
+    append_shifted(out, value, 0);
+}
+
+/// Does the same, and adds milliseconds to the deadlines of fields.
+pub(crate) fn append_shifted(out: &mut Vec<u8>, value: ValueRef<'_>, shift_ms: i64) {
+    let cursor = &mut Cursor { shift_ms, ..Cursor::default() };
+    write(out, value, cursor, Room { end: usize::MAX, elements: usize::MAX });
+}
+
+/// Returns a copy of a hash whose fields expire so many milliseconds later, or `None` if that changes nothing.
+pub(crate) fn with_shifted_fields(value: ValueRef<'_>, shift_ms: i64) -> Option<OwnedValue> {
+    let ValueRef::Collection(Collection::Hash(hash)) = value else { return None };
+    hash.next_expiry().filter(|_| shift_ms != 0)?;
+    let (mut part, mut assembly) = (Vec::new(), Assembly::new(Limits::default(), shift_ms));
+    append_part(&mut part, value);
+    assembly.add(&part).and_then(|()| assembly.finish()).ok()
 }
 
 /// Appends a portion. Returns whether more follow.
@@ -157,7 +180,7 @@ fn head(value: &ValueRef<'_>) -> u8 {
 
 /// Appends the next elements. Returns whether more follow.
 fn elements(out: &mut Vec<u8>, of: Collection<'_>, cursor: &mut Cursor, mut room: Room) -> bool {
-    let at = &mut cursor.at;
+    let (at, shift_ms) = (&mut cursor.at, cursor.shift_ms);
     match of {
         Collection::List(list) => {
             for element in list.iter(*at as usize..list.len()) {
@@ -196,7 +219,7 @@ fn elements(out: &mut Vec<u8>, of: Collection<'_>, cursor: &mut Cursor, mut room
                 room.take(out);
                 string(out, entry.field);
                 string(out, entry.value);
-                number(out, entry.expires_at.unwrap_or(0));
+                number(out, entry.expires_at.map_or(0, |it| assembly::deadline(it, shift_ms)));
             });
             if *at == 0 || !room.is_left(out) {
                 return *at != 0;

@@ -46,10 +46,32 @@ pub(crate) enum Record {
     Time(u64),
     /// The database of the commands that follow the snapshot of a replica, until they select one.
     Selected(u64),
+    /// The server that has written the file.
+    Origin(Origin),
     /// This begins an append-only file. If it is a base, the commands after it are in other files.
     Preamble {
         is_base: bool,
     },
+}
+
+/// A server whose data is imported.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum Origin {
+    #[default]
+    Unknown,
+    /// Its major version times 100, plus its minor version.
+    Redis {
+        version: u32,
+    },
+    Valkey,
+}
+
+impl Origin {
+    fn of_redis(version: &[u8]) -> Option<Self> {
+        let mut numbers = str::from_utf8(version).ok()?.split('.').map(str::parse::<u8>);
+        let (major, minor) = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+        Some(Origin::Redis { version: u32::from(major) * 100 + u32::from(minor) })
+    }
 }
 
 /// A key with its value.
@@ -204,6 +226,10 @@ impl<R: Peek> Reader<R> {
                     return Ok(Some(match (&name[..], crate::resp::parse_int(&value)) {
                         (b"ctime", Some(s @ 0..)) => Record::Time(s.saturating_mul(1000) as u64),
                         (b"repl-stream-db", Some(db @ 0..)) => Record::Selected(db as u64),
+                        (b"valkey-ver", _) => Record::Origin(Origin::Valkey),
+                        (b"redis-ver", _) => {
+                            Record::Origin(Origin::of_redis(&value).unwrap_or_default())
+                        }
                         (b"aof-base", Some(1)) => Record::Preamble { is_base: true },
                         (b"aof-preamble", Some(1)) => Record::Preamble { is_base: false },
                         _ => continue,

@@ -104,9 +104,13 @@ impl Record<Frozen> {
         Record { key: key.to_bytes(), expires_at, value: Frozen::of(value), idle_s, frequency, now }
     }
 
-    pub(crate) fn open(self) -> Record {
+    /// Decompresses the value, and adds milliseconds to all times.
+    pub(crate) fn open(self, shift_ms: i64) -> Record {
         let Record { key, expires_at, value, idle_s, frequency, now } = self;
-        Record { key, expires_at, value: value.open(), idle_s, frequency, now }
+        let shift = |time: u64| time.saturating_add_signed(shift_ms).clamp(1, i64::MAX as u64);
+        let value = value.open();
+        let value = super::with_shifted_fields(value.value(), shift_ms).unwrap_or(value);
+        Record { key, expires_at: expires_at.map(shift), value, idle_s, frequency, now: shift(now) }
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a type of values supplies, so that its values can be stored, copied, saved and freed.
 
+use crate::collections::Relocate;
 use crate::feature::Feature;
 use std::any::Any;
 use std::borrow::Cow;
@@ -40,7 +41,7 @@ impl PartialEq for ExtensionType {
 }
 
 /// A value of a registered type.
-pub(crate) trait Extension: Any + Send + Sync {
+pub(crate) trait Extension: Any + Relocate + Send + Sync {
     fn extension_type(&self) -> &'static ExtensionType;
 
     /// Returns the memory that the value has allocated. Every write asks, so this must not visit the whole value.

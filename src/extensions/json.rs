@@ -17,6 +17,8 @@ mod number;
 mod parse;
 mod path;
 mod plan;
+mod regex;
+mod reordering;
 mod select;
 #[cfg(test)]
 mod tests;
@@ -31,6 +33,7 @@ pub(crate) use number::{Number, Operation, Precision};
 pub(crate) use parse::{parse, parse_rounding};
 pub(crate) use path::Path;
 pub(crate) use plan::{Condition, Plan};
+pub(crate) use reordering::{deleted_as_in_redis, merged_as_in_redis};
 pub(crate) use select::{Match, Matches, outermost};
 pub(crate) use text::{push_string, unescape};
 pub(crate) use tree::Document;

@@ -5,11 +5,10 @@
 //! server answers reads meanwhile. It refuses writes, snapshots and other machines: after a crash, the unchanged files
 //! would count as an exact copy of its keys. [`catch_up`] makes the changes once there is room.
 
-use super::{Draft, reserve};
+use super::{Draft, allocate, reserve};
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate};
-use rustix::io::Errno;
+use rustix::fs::FallocateFlags;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -56,12 +55,10 @@ pub(crate) fn begin_unless_room(directory: &Path, bytes: u64) {
 
 fn try_room(directory: &Path, bytes: u64) -> io::Result<()> {
     let mut draft = Draft::create(directory.join("room.new"), PathBuf::new())?;
-    match fallocate(&draft.file, FallocateFlags::empty(), 0, bytes) {
-        Err(Errno::OPNOTSUPP) => {
-            io::copy(&mut io::repeat(1).take(bytes), &mut draft.file).map(drop)
-        }
-        result => Ok(result?),
+    if !allocate(&draft.file, FallocateFlags::empty(), 0..bytes)? {
+        io::copy(&mut io::repeat(1).take(bytes), &mut draft.file)?;
     }
+    Ok(())
 }
 
 #[inline(always)]

@@ -5,6 +5,7 @@ use crate::extensions::MODULE_VERSION;
 use crate::resp::REDIS_VERSION;
 use crate::spec::modules;
 use crate::state::{Client, Server, SyncPolicy, Topic};
+use crate::stats::unix_us;
 use crate::stats::{Stats, process};
 use crate::store::{Keyspace, Policy};
 use std::fmt::Write;
@@ -125,7 +126,7 @@ fn server_section(server: &Server, out: &mut String) -> Written {
         server.run_id,
         server.port()
     )?;
-    writeln!(out, "server_time_usec:{}\r", server.now_us())?;
+    writeln!(out, "server_time_usec:{}\r", unix_us())?;
     writeln!(out, "uptime_in_seconds:{uptime}\r\nuptime_in_days:{}\r", uptime / 86_400)?;
     let hz = server.config.text_of(Setting::Hz);
     // Redis's LRU clock: 24 bits of the time in seconds.
@@ -246,7 +247,8 @@ fn memory_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) ->
     writeln!(out, "mem_not_counted_for_evict:0\r\nmem_replication_backlog:0\r")?;
     writeln!(out, "mem_total_replication_buffers:0\r\nmem_clients_slaves:0\r")?;
     writeln!(out, "mem_clients_normal:{clients}\r\nmem_cluster_links:0\r\nmem_aof_buffer:0\r")?;
-    writeln!(out, "mem_allocator:jemalloc\r\nactive_defrag_running:0\r")?;
+    let is_running = server.store.as_ref().is_some_and(|it| it.is_defragmenting.load(Relaxed));
+    writeln!(out, "mem_allocator:jemalloc\r\nactive_defrag_running:{}\r", u8::from(is_running))?;
     let (pending, freed) = server.store.as_ref().map_or((0, 0), |store| store.lazily_freed());
     writeln!(out, "lazyfree_pending_objects:{pending}\r\nlazyfreed_objects:{freed}\r")?;
     let compression = server.store.as_ref().map(|store| &store.compression);

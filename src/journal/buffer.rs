@@ -1,7 +1,9 @@
 //! The records of one shard that wait for a reader.
 
 use super::record::{self, Edit, Key, Metadata, Record};
-use crate::dump::{Frozen, append_part};
+use crate::collections::Kind;
+use crate::dump::{Frozen, append_shifted};
+use crate::stats::clock::{shifted, unix_at};
 use crate::store::{Change, DbSet, Outline, ValueRef};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -78,19 +80,22 @@ pub(super) struct Buffer {
     pub(super) sizes: Sizes<usize>,
     /// The databases with records in any round so far.
     pub(super) used: DbSet,
+    /// What is added to deadlines.
+    pub(super) shift_ms: i64,
 }
 
 fn size_of_value(view: &Outline<'_>) -> usize {
     view.value.string_len().unwrap_or(view.charged)
 }
 
-fn encode_value(out: &mut Vec<u8>, key: Key<'_>, view: &Outline<'_>) {
+fn encode_value(out: &mut Vec<u8>, key: Key<'_>, view: &Outline<'_>, shift_ms: i64) {
+    let metadata = Metadata::of(view, shift_ms);
     match view.value.open(&mut Vec::new()) {
-        ValueRef::Str(string) => Record::String(key, Metadata::of(view), &string).append(out),
+        ValueRef::Str(string) => Record::String(key, metadata, &string).append(out),
         value => {
-            Record::Value(key, Metadata::of(view), size_of_value(view) as u64).append(out);
+            Record::Value(key, metadata, size_of_value(view) as u64).append(out);
             record::portion(out, |out| {
-                append_part(out, value);
+                append_shifted(out, value, shift_ms);
                 false
             });
         }
@@ -110,6 +115,7 @@ impl Buffer {
         if self.block.is_empty() {
             self.place = sequence.0.load(Relaxed);
         }
+        let shift_ms = self.shift_ms;
         let bytes = match change {
             Change::Removed => {
                 self.supersede(key);
@@ -118,14 +124,24 @@ impl Buffer {
             Change::Edited { view, now, words }
                 if words.iter().map(|word| word.len()).sum::<usize>() <= COMMAND_BYTES_MAX =>
             {
-                let edit = || Edit { deadline: view.expires_at, now, words: words.into() };
+                let edit = || Edit {
+                    deadline: view.expires_at.map(|at| shifted(at, shift_ms)),
+                    now: if view.value.kind() == Kind::Stream {
+                        unix_at(now)
+                    } else {
+                        shifted(now, shift_ms)
+                    },
+                    words: words.into(),
+                };
                 self.write(Some(shared), |out| Record::Edit(key, edit()).append(out))
             }
             Change::Found(view) | Change::Written(view) | Change::Edited { view, .. } => {
                 self.supersede(key);
                 let shared = Some(shared).filter(|_| !matches!(change, Change::Found(_)));
                 match size_of_value(view) {
-                    ..=ENCODED_BYTES_MAX => self.write(shared, |out| encode_value(out, key, view)),
+                    ..=ENCODED_BYTES_MAX => {
+                        self.write(shared, |out| encode_value(out, key, view, shift_ms))
+                    }
                     _ => self.add_clone(key, view, sequence.advance()),
                 }
             }
@@ -142,6 +158,7 @@ impl Buffer {
     /// Appends a record to the block, and returns its size.
     fn write(&mut self, shared: Option<&mut Vec<u8>>, encode: impl FnOnce(&mut Vec<u8>)) -> usize {
         let start = self.block.len();
+        let shared = shared.filter(|_| self.shift_ms == 0);
         match shared {
             Some(shared) if !shared.is_empty() => self.block.extend_from_slice(shared),
             _ => {
@@ -160,7 +177,7 @@ impl Buffer {
     fn add_clone(&mut self, key: Key<'_>, view: &Outline<'_>, place: u64) -> usize {
         self.end_block();
         let (mut head, size) = (Vec::new(), size_of_value(view));
-        Record::Value(key, Metadata::of(view), size as u64).append(&mut head);
+        Record::Value(key, Metadata::of(view, self.shift_ms), size as u64).append(&mut head);
         let overhead = 2 * (head.len() + size_of::<Ordered>());
         self.sizes.encoded += overhead;
         self.sizes.cloned += size;

@@ -67,6 +67,13 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// Returns a queue that adds milliseconds to all deadlines.
+    pub(super) fn new(shift_ms: i64) -> Self {
+        let mut queue = Queue::default();
+        queue.shards.iter_mut().for_each(|shard| shard.get_mut().buffer.shift_ms = shift_ms);
+        queue
+    }
+
     /// Marks the open one of these rounds with each record.
     pub(super) fn mark_changes(&self, rounds: &Arc<Rounds>) {
         self.shards.iter().for_each(|shard| shard.lock().rounds = Some(rounds.clone()));

@@ -7,6 +7,7 @@ use super::record::{self, Record};
 use super::rounds::Rounds;
 use crate::dump::Portions;
 use crate::slot::SlotSet;
+use crate::stats::clock::{SHIFT_MIN_MS, notice_steps, shifted, stepped_ms};
 use crate::stats::now_us;
 use crate::store::DbSet;
 use crate::store::{Feed, Store};
@@ -64,12 +65,35 @@ pub(crate) struct Reader {
     visited: u64,
     /// When the time was last recorded.
     time: u64,
+    /// What is added to the times of the store.
+    shift_ms: i64,
 }
 
 impl Reader {
     pub(crate) fn new(store: Arc<Store>, slots: SlotSet) -> Self {
-        let (queue, time) = (Arc::new(Queue::default()), now_us() / 1000);
-        queue.add_for_all(Some(Record::Time(time.saturating_sub(STALE_MS))), 0, |_| {});
+        Reader::with_shift(store, slots, 0)
+    }
+
+    /// Returns a reader whose records have Unix times, as the system's clock is set now. Later steps of that clock do
+    /// not count: a command that is repeated at one time must find the deadlines of fields by the same clock.
+    pub(crate) fn for_file(store: Arc<Store>, slots: SlotSet) -> Self {
+        Reader::with_shift(store, slots, notice_steps())
+    }
+
+    /// Returns the present by the clock of the records.
+    pub(crate) fn now_ms(&self) -> u64 {
+        shifted(now_us() / 1000, self.shift_ms)
+    }
+
+    /// Returns whether the system's clock was stepped since [`Reader::for_file`].
+    pub(crate) fn has_old_clock(&self) -> bool {
+        (stepped_ms() - self.shift_ms).abs() >= SHIFT_MIN_MS
+    }
+
+    fn with_shift(store: Arc<Store>, slots: SlotSet, shift_ms: i64) -> Self {
+        let (queue, time) = (Arc::new(Queue::new(shift_ms)), now_us() / 1000);
+        let first = shifted(time.saturating_sub(STALE_MS), shift_ms);
+        queue.add_for_all(Some(Record::Time(first)), 0, |_| {});
         let feed = Feed::new(store, slots, queue.clone());
         Reader {
             feed,
@@ -80,6 +104,7 @@ impl Reader {
             replaced: 0,
             visited: 0,
             time,
+            shift_ms,
         }
     }
 
@@ -151,7 +176,7 @@ impl Reader {
                 Some(Item::Block(block)) => out.extend_from_slice(&block),
                 Some(Item::Clone(head, value)) => {
                     out.extend_from_slice(&head);
-                    self.portions = Some(Portions::new(value.open()));
+                    self.portions = Some(Portions::new(value.open()).shifted(self.shift_ms));
                 }
                 None => break,
             }
@@ -188,9 +213,8 @@ impl Reader {
     fn add(&mut self, mut round: Round, now: u64) {
         if now.abs_diff(self.time) >= TIME_EVERY_MS {
             self.time = now;
-            round.items.push_back(Item::of(&Record::Time(
-                self.feed.expired_until(now).saturating_sub(STALE_MS),
-            )));
+            let time = self.feed.expired_until(now).saturating_sub(STALE_MS);
+            round.items.push_back(Item::of(&Record::Time(shifted(time, self.shift_ms))));
         }
         self.changed_bytes = round.changed_bytes;
         self.replaced |= round.replaced;

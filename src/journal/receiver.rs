@@ -69,6 +69,11 @@ impl Receiver {
         }
     }
 
+    /// Changes what is added to the sender's times from now on.
+    pub(crate) fn set_shift(&mut self, shift_ms: i64) {
+        self.shift_ms = shift_ms;
+    }
+
     /// Notes that the sender has compressed values, so that they may not fit here otherwise.
     pub(crate) fn expect_compressed(&mut self) {
         self.insistence = Some(self.store.compression.insist());
@@ -202,7 +207,7 @@ impl Receiver {
         execute: impl FnOnce(&mut Keyspace<'_>, &Edit<'_>) -> Result<bool, Damaged>,
     ) -> Result<bool, Damaged> {
         let Some(view) = keyspace.view_stored(key.name) else { return Ok(true) };
-        // The times in a stream are ids and history, not deadlines, so they are not shifted.
+        // The times in a stream are ids and history in Unix time, not deadlines, so they are not shifted.
         let is_stream = view.value.kind() == Kind::Stream;
         let then = if is_stream { edit.now } else { shifted(edit.now, self.shift_ms) };
         let now = keyspace.now;
@@ -212,9 +217,9 @@ impl Receiver {
                 return Ok(false);
             }
             let evictions = keyspace.evictions_near(key.name);
-            (keyspace.now, keyspace.keeps_expired_fields) = (then, true);
+            (keyspace.now, keyspace.is_replaying) = (then, true);
             let executed = execute(keyspace, edit);
-            (keyspace.now, keyspace.keeps_expired_fields) = (now, false);
+            (keyspace.now, keyspace.is_replaying) = (now, false);
             if now.abs_diff(then) > RECENT_MS {
                 keyspace.note_uses(key.name, Some(0), None);
             }

@@ -13,9 +13,10 @@
 //! ```
 //!
 //! A database is a byte, and a key is a database and a text. Numbers are LEB128, and a text follows its length. Times are
-//! the sender's milliseconds since 1970; a deadline of 0 is none. `uses` are two numbers: the idle seconds, and the LFU
+//! the sender's milliseconds since 1970, in files in Unix time (`stats/clock.rs`); a deadline of 0 is none. `uses` are two numbers: the idle seconds, and the LFU
 //! counter plus 1, or 0.
 
+use crate::stats::clock::shifted;
 use crate::store::{DATABASES_MAX, Outline};
 use smallvec::SmallVec;
 use std::fmt;
@@ -61,8 +62,12 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    pub(super) fn of(view: &Outline<'_>) -> Self {
-        Metadata { deadline: view.expires_at, idle_s: view.idle_s, frequency: view.frequency }
+    pub(super) fn of(view: &Outline<'_>, shift_ms: i64) -> Self {
+        Metadata {
+            deadline: view.expires_at.map(|at| shifted(at, shift_ms)),
+            idle_s: view.idle_s,
+            frequency: view.frequency,
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use libp2p::identity::Keypair;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -88,14 +88,13 @@ impl DataDir {
         // The last incarnation may have ended between renaming a file and syncing the directory.
         sync_directory(&path).with_context(what)?;
         let lock = open_lock(&path.join("lock")).with_context(what)?;
-        match lock.try_lock() {
-            Ok(()) => Ok(DataDir { path, _lock: lock, noting: Mutex::default() }),
-            Err(TryLockError::WouldBlock) => {
-                Err(anyhow!("another process uses it: every member needs a directory of its own"))
-                    .with_context(what)
-            }
-            Err(TryLockError::Error(error)) => Err(error).with_context(what),
+        if !crate::filesystem::try_lock(&lock, &path).with_context(what)? {
+            return Err(anyhow!(
+                "another process uses it: every member needs a directory of its own"
+            ))
+            .with_context(what);
         }
+        Ok(DataDir { path, _lock: lock, noting: Mutex::default() })
     }
 
     /// Returns where it is.

@@ -8,6 +8,7 @@ mod pairing;
 mod recovery;
 mod sealing;
 mod stopping;
+mod surplus;
 
 use super::compat::parking::Parking;
 use super::disk::DataDir;
@@ -47,6 +48,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+use surplus::Surplus;
 use tokio::sync::mpsc::Receiver;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -108,6 +110,7 @@ pub(super) struct Driver {
     parking: Parking,
     file: MemberFile,
     disk: DiskHealth,
+    surplus: Surplus,
     recovery: Recovery,
     colocation: Colocation,
     /// When this process last ran.
@@ -149,6 +152,7 @@ impl Driver {
             file,
             life: Life::default(),
             disk: DiskHealth::default(),
+            surplus: Surplus::default(),
             granted_ms: 0,
             answered_ms: 0,
             down: Vec::new(),
@@ -422,7 +426,7 @@ impl Driver {
                         heartbeat.epoch = self.lease.cluster_table().epoch;
                     }
                     // CONFIG SET may just have changed it.
-                    heartbeat.capacity = capacity(self.server.config.number_of(Setting::Maxmemory));
+                    heartbeat.capacity = self.surplus.capacity(&self.node);
                     let mut profile = profile(&self.node, self.transfers.clone());
                     profile.pairing = self.lease.report();
                     self.network.profile = Some(profile);
@@ -568,9 +572,11 @@ impl Driver {
         }
         self.cluster.set_lost_keys(self.transfers.lost.total());
         self.act(actions);
+        let is_busy = self.file.is_busy()
+            || !(self.dirty.is_empty() && self.closing.is_empty() && self.steps.is_empty());
+        self.surplus.check(now, &self.node, self.cluster.id, self.lease.cluster_table(), is_busy);
         // CONFIG SET may have changed it.
-        let offered = capacity(self.server.config.number_of(Setting::Maxmemory));
-        let actions = self.lease.resize(now, offered);
+        let actions = self.lease.resize(now, self.surplus.capacity(&self.node));
         self.act(actions);
         let actions = self.lease.set_sweeping(now, !self.dirty.is_empty());
         self.act(actions);

@@ -10,6 +10,7 @@ use crate::config::{Setting, format_size};
 use crate::logging::{is_exiting, is_starting};
 use crate::server::Server;
 use crate::state::NodeHandle;
+use crate::stats::unix_us;
 
 /// How long a node may be without a lease before its subscribers are disconnected. Often nobody has missed a message:
 /// while the authority restarts, no node serves, and then each keeps its slots. If a node has lost slots meanwhile, it
@@ -101,7 +102,7 @@ pub(super) fn profile(node: &NodeHandle, transfers: Transfers) -> Profile {
         policy: store.budget.policy().name().to_owned(),
         has_password: server.has_password(),
         is_protected: is_loopback || server.config.is_yes(Setting::ProtectedMode),
-        clock_ms: Some(server.now_us() / 1000),
+        clock_ms: Some(unix_us() / 1000),
         transfers,
         databases: Some(server.config.number_of(Setting::Databases)),
         ..Profile::default()

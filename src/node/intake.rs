@@ -4,6 +4,7 @@ use crate::command::{Action, Found, Runner, flag, lookup, may_write};
 use crate::resp::{Args, Error, parse_int};
 use crate::server::{Call, Outcome};
 use crate::state::NodeState;
+use crate::stats::clock::from_unix;
 
 const CLOSED: Error =
     Error::new("LOADING an import is under way: writes are refused until it ends");
@@ -43,7 +44,7 @@ fn apply(
         return Err(Error::new("ERR an import cannot apply this command"));
     }
     node.intake.renew(token, |importer| importer.running += 1)?;
-    call.now = call.now.min(time as u64);
+    call.now = call.now.min(from_unix(time as u64));
     // As in a transaction, a command that could block does not.
     call.session.in_exec = found.row.run.wait.is_some();
     let outcome = run(call, found, command);

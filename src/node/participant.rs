@@ -22,6 +22,7 @@ use crate::state::NodeHandle;
 use crate::state::colocation;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb, number};
 use crate::state::transactions::ledger::{ABORTED, Claim, Slots, Step};
+use crate::stats::clock::from_unix;
 use crate::store::{Policy, Store};
 use crate::task::spawn_local;
 use draft::Drafter;
@@ -87,7 +88,7 @@ impl Node {
             }
             Verb::Forget => self.forget_for(call, id),
             Verb::Time { unix_ms, elapsed_ms } => {
-                ledger.set_time(id, (unix_ms, elapsed_ms), call.now)
+                ledger.set_time(id, (from_unix(unix_ms), elapsed_ms), call.now)
             }
             Verb::Register => recording::register(node, call, id)?,
             Verb::Confirm { number } => {

@@ -1,10 +1,10 @@
 //! The files in a node's `--snapshot-dir`, and its lock.
 
 use super::watermark;
-use crate::filesystem::{Draft, create_directory, deferred, open_lock, sync_directory};
+use crate::filesystem::{Draft, create_directory, deferred, open_lock, sync_directory, try_lock};
 use crate::state::NodeHandle;
 use anyhow::{Context, Result, bail};
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -50,10 +50,7 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
     let file = open_lock(&directory.join(LOCK)).with_context(unusable)?;
     // SHUTDOWN returns before the final snapshot is written, so a script may start the next process that early.
     let (mut since, mut written) = (Instant::now(), None);
-    while let Err(error) = file.try_lock() {
-        if let TryLockError::Error(error) = error {
-            return Err(error).with_context(unusable);
-        }
+    while !try_lock(&file, directory).with_context(unusable)? {
         let size = fs::metadata(temporary(directory, FINAL)).ok().map(|file| file.len());
         if size != written {
             if written.is_none() {

@@ -9,6 +9,7 @@ use super::inspect::inspect;
 use super::note::Note;
 use crate::cluster::failover::tenures::Provenance;
 use crate::cluster::{ClusterTable, Epoch};
+use crate::filesystem::{link_or_copy, uncache_path};
 use crate::state::NodeHandle;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
@@ -78,10 +79,16 @@ fn make_read_only(path: &Path) {
     }
 }
 
+/// Returns whether a kept file is a link to another file, or the copy that has taken the place of such a link.
+fn is_same(kept: &Metadata, other: &Metadata) -> bool {
+    let about = |it: &Metadata| (it.len(), it.mtime(), it.mtime_nsec(), it.permissions());
+    kept.ino() == other.ino() || other.nlink() == 1 && about(kept) == about(other)
+}
+
 fn add(directory: &Path, name: &str, keeps_name: bool) -> Result<Option<PathBuf>> {
     let _changing = CHANGING.lock();
     let Ok(new) = directory.join(name).metadata() else { return Ok(None) };
-    if let Some((path, _)) = list(directory).into_iter().find(|(_, it)| it.ino() == new.ino()) {
+    if let Some((path, _)) = list(directory).into_iter().find(|(_, it)| is_same(it, &new)) {
         // It has been loaded in part before.
         if !keeps_name {
             directory::remove(directory, name)?;
@@ -97,7 +104,7 @@ fn add(directory: &Path, name: &str, keeps_name: bool) -> Result<Option<PathBuf>
         directory::rename(directory, &last, &free)?;
     }
     match keeps_name {
-        true => fs::hard_link(directory.join(name), directory.join(&last))?,
+        true => link_or_copy(&directory.join(name), &directory.join(&last))?,
         false => _ = directory::rename(directory, name, &last)?,
     }
     let (mut kept, last) = (list(directory), directory.join(last));
@@ -163,6 +170,7 @@ impl Known {
             let id = (about.ino(), about.len());
             let read = || Some(Note::read(&inspect(&path).ok()?.summary.note)?.provenance);
             let provenance = before.remove(&id).unwrap_or_else(read);
+            uncache_path(&path);
             let _changing = CHANGING.lock();
             if !path.metadata().is_ok_and(|now| now.ino() == id.0) {
                 continue;

@@ -1,15 +1,19 @@
 //! Loads a snapshot or a log, whole or not at all.
 
 use super::directory::{self, is_log};
-use super::format::{Frame, Reader, damaged};
+use super::format::{Frame, Reader, Summary, damaged};
 use super::inspect::{BUFFER_BYTES, Inspected, Prefix, failed, input};
 use super::kept;
 use crate::command::Replay;
 use crate::command::scripting::library;
-use crate::config::format_size;
+use crate::config::{Setting, format_size};
+use crate::filesystem::uncache_path;
 use crate::journal::Records;
 use crate::script::Notice;
 use crate::state::NodeHandle;
+use crate::stats::clock::notice_steps;
+use crate::stats::process::usable_memory;
+use crate::stats::unix_us;
 use crate::store::SHARDS;
 use anyhow::{Context, Result, anyhow, ensure};
 use std::collections::BTreeMap;
@@ -63,9 +67,11 @@ pub(crate) fn load(
     };
     let reader = open().with_context(|| failed(path))?;
     let (file, kind, now) = (path.display(), kind_of(path), || node.server.now_us() / 1000);
-    let age_s = now().saturating_sub(summary.unix_ms) / 1000;
+    let age_s = (unix_us() / 1000).saturating_sub(summary.unix_ms) / 1000;
     tracing::info!(%file, keys = rounds.is_none().then_some(summary.keys), age_s, "loading the {kind}");
-    let limit = store.budget.limit();
+    let held_limit = held_limit(node, summary);
+    store.budget.hold_surplus(held_limit);
+    let limit = store.budget.limit_in_force();
     // What a full node held must load under the same limit, even if it takes a few bytes more this time.
     if summary.used_memory <= limit || (1..=limit).contains(&summary.maxmemory) {
         store.budget.begin_grace();
@@ -89,6 +95,7 @@ pub(crate) fn load(
         progress(done, total);
     });
     drop(insistence);
+    uncache_path(path);
     node.server.config.apply_to(store);
     let mut keyspace = store.lock_none(0, now());
     if let Err(error) = replayed {
@@ -98,8 +105,14 @@ pub(crate) fn load(
     let keys: u64 = keyspace.databases().iter().map(|db| db.keys).sum();
     node.saves.note_load(keys, node.server.change_count(&keyspace));
     let evicted = keyspace.stats().evicted;
+    // The other servers may have no room either.
+    let has_surplus = held_limit > 0 && store.budget.used() as u64 > store.budget.limit();
     if evicted > 0 {
         tracing::warn!(%file, evicted, "keys of the {kind} were evicted: {no_room}");
+    } else if has_surplus {
+        tracing::warn!(%file, "the keys exceed maxmemory: they stay while other servers take their shares");
+    }
+    if evicted > 0 || has_surplus {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         match directory::of(node).and_then(|directory| kept::pin(directory, name)) {
             Ok(kept) => kept
@@ -113,8 +126,19 @@ pub(crate) fn load(
     tracing::info!(%file, keys, ms = began.elapsed().as_millis() as u64, "{kind} loaded");
     // A log that was once loaded in part is kept as it is.
     let is_pinned = path.metadata().is_ok_and(|about| about.permissions().readonly());
-    inspected.rounds.take_if(|_| evicted > 0 || is_pinned);
+    inspected.rounds.take_if(|_| evicted > 0 || has_surplus || is_pinned);
     Ok(inspected)
+}
+
+/// Returns the earlier limit that a server in a cluster keeps for a file, or 0: see `membership/node/surplus.rs`.
+fn held_limit(node: &NodeHandle, summary: &Summary) -> u64 {
+    let (process, limit) = (&node.server.process, node.store.budget.limit());
+    let is_lowered = summary.used_memory > limit && !(1..=limit).contains(&summary.maxmemory);
+    let has_others = process.is_server() && !node.server.config.text_of(Setting::Join).is_empty();
+    // The machine itself may have become smaller.
+    let most = usable_memory() / 3 * 2;
+    let earlier = summary.maxmemory.max(summary.used_memory).min(most);
+    if limit > 0 && is_lowered && has_others && earlier > limit { earlier } else { 0 }
 }
 
 /// Takes the first records of a frame. A whole frame would exceed the limit by too much before values are compressed.
@@ -133,6 +157,7 @@ fn replay(
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<()> {
     let (mut replay, mut libraries) = (Replay::new(node), BTreeMap::new());
+    replay.set_shift(-notice_steps());
     loop {
         let (offset, end) = (reader.offset, reader.end);
         match reader.next()? {

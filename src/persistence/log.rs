@@ -11,7 +11,8 @@ use super::directory::{self, LATEST, LOG};
 use super::format::Rounds;
 use super::{kept, watermark};
 use crate::config::Setting;
-use crate::filesystem::{Draft, deferred};
+use crate::config::file::named_snapshot;
+use crate::filesystem::{Draft, deferred, uncache_path};
 use crate::state::durability::replication::Outflow;
 use crate::state::{LogFailure, NodeHandle, Server, SyncPolicy};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -39,6 +40,8 @@ pub(super) fn is_wanted(server: &Server) -> bool {
 /// `loaded` is that of an earlier process, if the node has exactly its keys.
 /// A lone server on a full disk does this only when there is room.
 pub(super) fn start(node: &NodeHandle, loaded: Option<Rounds>) -> Result<()> {
+    // The start has read files that it has only checked.
+    node.saves.directory().into_iter().chain(named_snapshot()).for_each(uncache_path);
     let evicted = |node: &NodeHandle| node.store.lock_none(0, 0).stats().evicted;
     let (node, evicted_before) = (node.clone(), evicted(node));
     deferred::run(move || {
@@ -223,6 +226,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
                 // It is removed in a moment, if the new one supersedes it.
                 kept::link(directory::of(node)?, LOG)?;
             }
+            watermark::lower(&directory::of(node)?.join(LOG), file.unix_ms());
             draft.commit()?;
             node.log.is_left_over.store(false, SeqCst);
             *node.saves.newest.lock() = file.note().map(|note| note.provenance);
@@ -301,8 +305,10 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             self.node.server.member().is_none()
                 || self.node.replication.estate.view().provenance.is_some()
         };
+        // After a step of the system's clock, the next process would misread the deadlines in the file.
+        let is_stale = |file: &LogFile| has_grown(file) || file.journal.has_old_clock();
         let is_due = self.node.log.update(|status| status.is_rewrite_requested)
-            || Instant::now() >= self.retry_at && self.file.as_ref().is_none_or(has_grown);
+            || Instant::now() >= self.retry_at && self.file.as_ref().is_none_or(is_stale);
         is_due && self.unnamed.is_none() && (self.file.is_none() || has_keys())
     }
 
@@ -333,6 +339,9 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
 
     fn replace(&mut self, mut file: LogFile, draft: Draft) -> Result<()> {
         file.complete(self.node, self.outflow)?;
+        if file.is_marked() {
+            watermark::lower(&directory::of(self.node)?.join(LOG), file.unix_ms());
+        }
         if self.file.is_none() {
             (self.file, self.unnamed) = (Some(file), Some(draft));
         } else if !file.is_marked() {

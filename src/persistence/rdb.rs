@@ -13,10 +13,12 @@ use crate::command::scripting::library;
 use crate::config::{Setting, format_size};
 use crate::dump::aof::RedisFiles;
 use crate::dump::rdb::{Key, Reader, Record};
+use crate::filesystem::uncache_path;
 use crate::resp::ErrorCode;
 use crate::search;
 use crate::slot::SlotSet;
 use crate::state::{NodeHandle, Server};
+use crate::stats::unix_us;
 use crate::store::{DATABASES_MAX, Policy, Store};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::{self, File};
@@ -128,6 +130,7 @@ pub(crate) fn load_redis_files_once(
             RedisFiles::Appended(_) => load_by(&|path, take| read_appended(path, store, take)),
             RedisFiles::Manual(path) => manual::load(node, path),
         }?;
+        uncache_path(files.path());
         keep(node)?;
         node.server.config.apply_to(store);
         node.saves.note_load(keys(), node.server.change_count(&keyspace()));
@@ -183,7 +186,8 @@ fn load(node: &NodeHandle, read: impl FnOnce(Take<'_>) -> Result<()>) -> Result<
                 tracing::warn!("{}", search::NOT_IN_FILES)
             }
             Record::Module(name) => bail!("it has data of the module {name}"),
-            Record::Time(_) | Record::Selected(_) | Record::Preamble { .. } => {}
+            Record::Time(_) | Record::Selected(_) | Record::Origin(_) | Record::Preamble { .. } => {
+            }
         }
         if logged.elapsed() >= PROGRESS_EVERY {
             logged = Instant::now();
@@ -195,7 +199,7 @@ fn load(node: &NodeHandle, read: impl FnOnce(Take<'_>) -> Result<()>) -> Result<
 
 /// Stores a key, unless it has expired. Returns false if there is no room.
 fn restore(server: &Server, replay: &mut Replay, key: &Key) -> Result<bool> {
-    if (1..=server.now_us() / 1000).contains(&key.expires_at) {
+    if (1..=unix_us() / 1000).contains(&key.expires_at) {
         return Ok(true);
     }
     let count = server.config.number_of(Setting::Databases);

@@ -103,7 +103,7 @@ pub(super) fn write_file(
     };
     let mut block = Vec::new();
     let mut drain = |reader: &mut journal::Reader| drain(reader, &mut block, &mut writer, &check);
-    let mut reader = journal::Reader::new(store.clone(), slots.clone());
+    let mut reader = journal::Reader::for_file(store.clone(), slots.clone());
     while reader.fill(now()) {
         node.saves.set_visited(reader.visited());
         drain(&mut reader)?;
@@ -122,9 +122,9 @@ pub(super) fn write_file(
     };
     let slots = Note::read(&note).map_or(slots, |note| note.slots());
     check_whole(node)?;
-    let (unix_ms, libraries) = (now(), node.server.scripts.libraries.notices());
-    let (used_memory, maxmemory) = (store.budget.used() as u64, store.budget.limit());
-    let keys = store.lock_none(0, unix_ms).keys_of(&slots);
+    let (unix_ms, libraries) = (reader.now_ms(), node.server.scripts.libraries.notices());
+    let (used_memory, maxmemory) = (store.budget.used() as u64, store.budget.limit_in_force());
+    let keys = store.lock_none(0, now()).keys_of(&slots);
     drain(&mut reader)?;
     libraries.iter().try_for_each(|notice| writer.library(notice))?;
     let summary = Summary { unix_ms, keys, used_memory, maxmemory, note };

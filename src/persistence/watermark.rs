@@ -35,3 +35,10 @@ pub(super) fn set(file: &Path, unix_ms: u64) {
 pub(super) fn clear(file: &Path) {
     all(file).into_iter().for_each(|unix_ms| drop(fs::remove_file(path_of(file, unix_ms))));
 }
+
+/// Must precede a change after which a file has this time, for the same reason.
+pub(super) fn lower(file: &Path, unix_ms: u64) {
+    if get(file) > Some(unix_ms) {
+        set(file, unix_ms);
+    }
+}

@@ -4,6 +4,9 @@ use crate::server::Server;
 use crate::stats::progress;
 use anyhow::{Context, Result};
 use sd_notify::NotifyState;
+use std::io;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -86,7 +89,7 @@ fn report(started: &Receiver<Arc<Server>>) {
         states.extend(becomes_ready.then_some(NotifyState::Ready));
         states.extend(is_stopping.then_some(NotifyState::Stopping));
         states.push(NotifyState::Status(&status));
-        match sd_notify::notify(&states) {
+        match notify(&states) {
             Ok(()) => {
                 is_ready |= becomes_ready;
                 told.clone_from(&status);
@@ -98,6 +101,17 @@ fn report(started: &Receiver<Arc<Server>>) {
             Err(_) => {}
         }
     }
+}
+
+/// Sends a notification. `sd_notify::notify` would take the name of an abstract socket for a path.
+fn notify(states: &[NotifyState<'_>]) -> io::Result<()> {
+    let name = std::env::var_os("NOTIFY_SOCKET").unwrap_or_default();
+    let address = match name.as_encoded_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(&name)?,
+    };
+    let text: String = states.iter().map(|state| state.to_string() + "\n").collect();
+    UnixDatagram::unbound()?.send_to_addr(text.as_bytes(), &address).map(drop)
 }
 
 /// Returns whether a running server serves, and the line for `systemctl status`.

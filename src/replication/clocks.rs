@@ -2,18 +2,17 @@
 
 use crate::net::Stream;
 use crate::resp::Socket;
-use crate::stats::now_us;
+use crate::stats::clock::{SHIFT_MIN_MS, notice_steps, unix_us};
 use anyhow::{Context, Result};
 use std::borrow::BorrowMut;
 
-/// Deadlines are shifted if the clocks certainly differ by this much.
-const SHIFT_MIN_MS: i64 = 1000;
 /// How often the other node is asked for its time.
 const TIME_SAMPLES: usize = 5;
 
-/// Returns what must be added to deadlines, in milliseconds.
+/// Returns what must be added to deadlines to get the Unix time of the other machine, in milliseconds. Unless the clocks
+/// certainly differ, they count as equal, so that EXPIRETIME gives the same reply at both nodes.
 pub(crate) async fn measure_shift(socket: &mut Socket<impl BorrowMut<Stream>>) -> Result<i64> {
-    let now = || (now_us() / 1000) as i64;
+    let now = || (unix_us() / 1000) as i64;
     // The offset is within these bounds, however long a reply was delayed.
     let (mut least, mut most) = (i64::MIN, i64::MAX);
     for _ in 0..TIME_SAMPLES {
@@ -24,7 +23,8 @@ pub(crate) async fn measure_shift(socket: &mut Socket<impl BorrowMut<Stream>>) -
         let theirs = time_ms(&reply).with_context(|| format!("it replied {}", reply.trim_end()))?;
         (least, most) = (least.max(theirs - now()), most.min(theirs - before));
     }
-    Ok(if least >= SHIFT_MIN_MS || most <= -SHIFT_MIN_MS { least.midpoint(most) } else { 0 })
+    let differ = least >= SHIFT_MIN_MS || most <= -SHIFT_MIN_MS;
+    Ok(notice_steps() + if differ { least.midpoint(most) } else { 0 })
 }
 
 /// Parses the reply to TIME.

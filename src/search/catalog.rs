@@ -5,13 +5,14 @@ use super::schema::Schema;
 use super::words::{invalid, shown};
 use crate::report::IndexReport;
 use crate::resp::{Args, Error};
+use crate::stats::now_us;
 use crate::store::Store;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::thread::{self, Thread};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// Each write of any key is compared with every index.
@@ -141,6 +142,8 @@ impl Catalog {
             let new = || Arc::new(Index::new(store.clone(), schema.clone(), indexer.clone()));
             state.indexes.entry(*id).or_insert_with(new);
         }
+        let is_dropped = |id: u64| state.by_name.values().all(|it| it.id != id);
+        state.indexes.iter().filter(|(id, _)| is_dropped(**id)).for_each(|(_, it)| it.release());
         indexer.unpark();
         Ok(())
     }
@@ -185,8 +188,7 @@ fn run_indexer(state: &Weak<Mutex<State>>) {
             (dropped, indexes.values().cloned().collect())
         };
         drop((state, dropped));
-        let now = || UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64);
-        if indexes.into_iter().filter(|index| index.work(now())).count() == 0 {
+        if indexes.into_iter().filter(|index| index.work(now_us() / 1000)).count() == 0 {
             thread::park_timeout(IDLE);
             thread::sleep(GATHERING);
         }

@@ -4,10 +4,12 @@
 //! takes the marks, and then reads each key as it is by now. A change after that read leaves a new mark.
 
 use super::allowance::TIMED_OUT;
+use super::positions::Positions;
 use super::record::{Record, outdated_at};
 use super::schema::Schema;
 use super::source::Source;
 use super::table::{Blocks, Entry, Table};
+use crate::collections::Cursor;
 use crate::resp::Error;
 use crate::slot::SlotSet;
 use crate::store::{Change, ChangedKey, DbSet, Feed, Recorder, Store};
@@ -40,13 +42,17 @@ struct Marks {
 
 /// The index as the store knows it.
 struct Marker {
+    store: Arc<Store>,
     schema: Arc<Schema>,
     marks: Mutex<Marks>,
+    positions: Arc<Mutex<Positions>>,
     indexer: Thread,
 }
 
 impl Marker {
     fn clear(&self, is_swapped: bool) {
+        // This comes first. Otherwise the indexer could clear the table in between, and nothing would be charged again.
+        self.positions.lock().release_all(&self.store.budget);
         let mut marks = self.marks.lock();
         marks.is_flushed = true;
         marks.is_swapped |= is_swapped;
@@ -59,6 +65,7 @@ impl Recorder for Marker {
         if key.db != DB || !self.schema.covers(key.name) {
             return Duration::ZERO;
         }
+        let name = Arc::from(key.name);
         let value_bytes = match change {
             Change::Found(view) | Change::Written(view) | Change::Edited { view, .. }
                 if self.schema.key_type.is(view.value.kind()) =>
@@ -66,6 +73,7 @@ impl Recorder for Marker {
                 // One huge key must not stop the writers of all others.
                 view.charged.min(BACKLOG_BYTES_MAX / 32)
             }
+            Change::Removed => self.positions.lock().release(&name, &self.store.budget),
             // A value of another type may have replaced an indexed one.
             _ => 0,
         };
@@ -73,7 +81,7 @@ impl Recorder for Marker {
         if marks.keys.is_empty() {
             self.indexer.unpark();
         }
-        if marks.keys.insert(key.name.into()) {
+        if marks.keys.insert(name) {
             marks.bytes += value_bytes + key.name.len() + 64;
         }
         PAUSE * (marks.bytes / BACKLOG_BYTES_MAX).min(50) as u32
@@ -124,8 +132,6 @@ struct Writer {
     /// The keys that building has visited, and those that the store had when it began.
     visited: u64,
     expected: u64,
-    /// What the store's budget has been charged.
-    charged: usize,
 }
 
 impl Writer {
@@ -145,8 +151,23 @@ pub(crate) struct Index {
 impl Index {
     /// Creates an empty index, which wakes the thread `indexer` when it has work.
     pub(super) fn new(store: Arc<Store>, schema: Arc<Schema>, indexer: Thread) -> Self {
-        let marker = Arc::new(Marker { schema, marks: Mutex::default(), indexer });
-        Index { store, marker, writer: Mutex::default(), status: Mutex::default() }
+        let writer = Writer::default();
+        let (marks, positions) = (Mutex::default(), writer.table.positions.clone());
+        let marker = Arc::new(Marker { store: store.clone(), schema, marks, positions, indexer });
+        Index { store, marker, writer: Mutex::new(writer), status: Mutex::default() }
+    }
+
+    /// Stops charging for the index, which is no longer defined.
+    pub(super) fn release(&self) {
+        self.marker.positions.lock().release_all(&self.store.budget);
+    }
+
+    /// Moves some entries to new allocations. Returns whether there is more to do.
+    pub(crate) fn defragment(&self, cursor: &mut Cursor) -> bool {
+        let mut writer = self.writer.lock();
+        let has_more = cursor.step(&mut writer.table);
+        MutexGuard::unlock_fair(writer);
+        has_more
     }
 
     pub(super) fn schema(&self) -> &Schema {
@@ -204,7 +225,7 @@ impl Index {
         feed.settle(now);
         let marks = std::mem::take(&mut *self.marker.marks.lock());
         if marks.is_flushed {
-            writer.table = Table::default();
+            writer.table.clear();
         }
         if is_new || marks.is_swapped {
             feed.refill(ONLY_DB);
@@ -237,7 +258,7 @@ impl Index {
         *self.status.lock() = Status {
             keys: (writer.table.len() - writer.table.failures) as u64,
             failures: writer.table.failures as u64,
-            bytes: writer.charged as u64,
+            bytes: writer.table.bytes() as u64,
             built: if writer.is_building() { share } else { 1.0 },
             lacks_memory: writer.is_building() && self.lacks_memory(),
         };
@@ -258,15 +279,14 @@ impl Index {
         }
     }
 
-    fn charge(&self, writer: &mut Writer) {
-        let before = std::mem::replace(&mut writer.charged, writer.table.bytes());
-        self.store.budget.recharge(before, writer.charged);
+    fn charge(&self, writer: &Writer) {
+        self.marker.positions.lock().charge(writer.table.bytes(), &self.store.budget);
     }
 }
 
 impl Drop for Index {
     fn drop(&mut self) {
-        self.store.budget.recharge(self.writer.get_mut().charged, 0);
+        self.release();
     }
 }
 

@@ -9,6 +9,7 @@ use crate::store::allocated;
 use std::borrow::Cow;
 
 /// The content of one field.
+#[derive(Clone)]
 pub(super) enum Indexed {
     Missing,
     /// Words or tags: see [`Terms`].
@@ -36,6 +37,7 @@ impl Indexed {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Record {
     /// In the order of the schema's fields.
     pub(super) fields: Box<[Indexed]>,

@@ -6,12 +6,15 @@
 //! Each entry has a signature: a small Bloom filter of its tags, and of the beginnings of its words. A block stores the
 //! signatures bit-sliced, as one `u64` for each bit, so three reads tell which of its 64 entries may have a term.
 
+use super::positions::{POSITION_BYTES, Position, Positions};
 use super::record::{Indexed, Record};
 use super::schema::{FieldKind, Schema};
 use super::text::{self, Beginning};
 use super::vector::{Code, QueryVector, Scaling};
+use crate::collections::{Cursor, Relocate};
 use crate::store::allocated;
-use std::collections::{BTreeSet, HashMap};
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
@@ -23,6 +26,8 @@ const WORD_BITS: usize = 368;
 const WORD_START_BYTES: usize = 4;
 /// The reference counts of an `Arc`.
 const COUNTS_BYTES: usize = 16;
+/// An entry's share of a block without vectors.
+const ROW_BYTES: usize = size_of::<usize>() + size_of::<Block>() / BLOCK_LEN;
 
 /// The bits of a signature that a term sets.
 #[derive(Clone, Copy)]
@@ -70,7 +75,7 @@ impl Entry {
     fn bytes(&self) -> usize {
         allocated(COUNTS_BYTES + size_of::<Entry>())
             + allocated(COUNTS_BYTES + self.key.len())
-            + self.record.as_ref().map_or_else(String::capacity, Record::heap_bytes)
+            + self.record.as_ref().map_or_else(|why| allocated(why.len()), Record::heap_bytes)
     }
 }
 
@@ -194,7 +199,8 @@ pub(super) type Blocks = Arc<Vec<Arc<Block>>>;
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) blocks: Blocks,
-    positions: HashMap<Arc<[u8]>, usize>,
+    pub(super) positions: Arc<Mutex<Positions>>,
+    len: usize,
     /// The keys with an [`Entry::outdated_at`], by that time.
     by_outdating: BTreeSet<(u64, Arc<[u8]>)>,
     /// The memory of entries and blocks.
@@ -205,12 +211,18 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn len(&self) -> usize {
-        self.positions.len()
+        self.len
     }
 
     pub(super) fn bytes(&self) -> usize {
-        // Both collections have elements of 24 bytes, and spare room.
-        self.bytes + self.positions.capacity() * 29 + self.by_outdating.len() * 40
+        // The set has elements of 24 bytes, and spare room.
+        self.bytes + self.len * POSITION_BYTES + self.by_outdating.len() * 40
+    }
+
+    pub(super) fn clear(&mut self) {
+        let keys = self.positions.lock().clear();
+        drop(keys);
+        *self = Table { positions: self.positions.clone(), ..Table::default() };
     }
 
     pub(super) fn outdated(&self, now: u64) -> impl Iterator<Item = Arc<[u8]>> {
@@ -235,10 +247,15 @@ impl Table {
         if entry.outdated_at != u64::MAX {
             self.by_outdating.insert((entry.outdated_at, entry.key.clone()));
         }
+        let of_code = |code: &Code<i8>| code.elements.len() + size_of::<Scaling>();
+        let code_bytes: usize = codes.iter().map(|(_, code)| of_code(code)).sum();
+        let bytes = entry.bytes() + POSITION_BYTES + ROW_BYTES + code_bytes;
+        self.positions.lock().insert(&entry.key, Position::new(position, bytes));
+        self.len += 1;
         self.put(position, Loose { entry: Arc::new(entry), signature, codes });
     }
 
-    pub(super) fn remove(&mut self, key: &[u8]) {
+    pub(super) fn remove(&mut self, key: &Arc<[u8]>) {
         let Some(position) = self.forget(key) else { return };
         let blocks = Arc::make_mut(&mut self.blocks);
         let last = blocks.last_mut().and_then(|block| Arc::make_mut(block).pop());
@@ -246,16 +263,15 @@ impl Table {
             self.bytes -= empty.bytes();
         }
         if let Some(last) = last.filter(|_| position < self.len()) {
+            self.positions.lock().set_position(&last.entry.key, position);
             self.put(position, last);
-        }
-        if self.positions.capacity() > 4 * self.len() {
-            self.positions.shrink_to(2 * self.len());
         }
     }
 
     /// Removes a key from all but its block, and returns its position.
-    fn forget(&mut self, key: &[u8]) -> Option<usize> {
-        let position = self.positions.remove(key)?;
+    fn forget(&mut self, key: &Arc<[u8]>) -> Option<usize> {
+        let position = self.positions.lock().remove(key)?.at as usize;
+        self.len -= 1;
         let entry = &self.blocks[position / BLOCK_LEN].entries[position % BLOCK_LEN];
         self.bytes -= entry.bytes();
         self.failures -= usize::from(entry.record.is_err());
@@ -264,7 +280,6 @@ impl Table {
     }
 
     fn put(&mut self, position: usize, loose: Loose) {
-        self.positions.insert(loose.entry.key.clone(), position);
         let blocks = Arc::make_mut(&mut self.blocks);
         match blocks.get(position / BLOCK_LEN) {
             Some(block) => self.bytes -= block.bytes(),
@@ -277,5 +292,28 @@ impl Table {
         let block = Arc::make_mut(&mut blocks[position / BLOCK_LEN]);
         block.put(position % BLOCK_LEN, loose);
         self.bytes += block.bytes();
+    }
+}
+
+impl Relocate for Table {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        let blocks = Arc::make_mut(&mut self.blocks);
+        cursor.each(blocks.len(), &mut |cursor, at| {
+            let mut block = Block::clone(&blocks[at]);
+            for entry in &mut block.entries {
+                let (key, record) = (Arc::<[u8]>::from(&*entry.key), entry.record.clone());
+                if let Some(old) = self.by_outdating.take(&(entry.outdated_at, key.clone())) {
+                    self.by_outdating.insert((old.0, key.clone()));
+                }
+                let mut positions = self.positions.lock();
+                if let Some(position) = positions.remove(&key) {
+                    positions.insert(&key, position);
+                }
+                drop(positions);
+                *entry = Arc::new(Entry { key, record, ..**entry });
+                cursor.spend(4 * entry.bytes());
+            }
+            blocks[at] = Arc::new(block);
+        });
     }
 }

@@ -1,6 +1,5 @@
 //! Dispatches requests to the service, after the checks that apply to every command, and queues those of a transaction.
 
-mod flush;
 mod purge;
 
 use super::colocation::Waits;
@@ -8,6 +7,7 @@ use super::export::{Job, Sources};
 use super::input::Usage;
 use super::standby::Inflow;
 use super::{DENIED, Queue, Replies, ReplyMode, Server, Session, metadata, replicas, saving};
+use crate::command::Action;
 use crate::command::{self, Command, Copies, Found, Route, Runner, find, flag, renames, with_node};
 use crate::config::{BULK_BYTES_MAX, DebugAccess, Setting};
 use crate::resp::{Args, Error, Limits, Reply};
@@ -200,6 +200,17 @@ impl Call<'_> {
         }
         let client = (&self.session.client, self.replies);
         replicas::wait(self.server, client, self.stats, request, count).then_some(Outcome::UnderWay)
+    }
+
+    /// Returns the ids of the indexes that a command drops at a coordinator, if it is a flush.
+    pub(crate) fn flushed_indexes(&self, found: Found) -> Vec<u64> {
+        let has_their_keys = found.action == Action::FlushAll
+            || found.action == Action::FlushDb && self.session.db() == 0;
+        if has_their_keys && self.server.store.is_none() {
+            self.server.search.ids()
+        } else {
+            Vec::new()
+        }
     }
 
     /// Replies with an error.
@@ -431,7 +442,13 @@ fn start_runner<'a, S: Service>(
             call.wait_for_replicas((found, args), count)
         }
         Runner::EditSettings | Runner::EditUsers if is_member => edit_metadata(call, found, args),
-        Runner::Flush => flush::drop_indexes(call, found, args),
+        Runner::Flush if !call.flushed_indexes(found).is_empty() => {
+            // A local node would reply before the coordinator has dropped the indexes.
+            call.session.in_flight.needs_links = true;
+            let outcome = service.execute(held, call, found, &args, service.route_key(found, args));
+            call.session.in_flight.needs_links = false;
+            Some(outcome)
+        }
         Runner::Save => {
             let node = server.node().filter(|node| command::can_save(node))?;
             saving::wait(node, (&call.session.client, call.replies), call.stats, found);
@@ -452,11 +469,18 @@ fn edit_metadata(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Option<Ou
         // The edit would overtake the client's requests on the links.
         return Some(Outcome::Wait);
     }
-    let edit = match metadata::edit_of(call.server, found, args) {
+    let mut undo = command::Undo::default();
+    let edit = match metadata::edit_of(call.server, found, args, &mut undo) {
         Ok(edit) => edit?,
         Err(error) => return Some(call.refuse(error)),
     };
-    metadata::submit(call.server, (&mut *call.session, call.replies), call.stats, (found, edit));
+    metadata::submit(
+        call.server,
+        (&mut *call.session, call.replies),
+        call.stats,
+        (found, edit),
+        undo,
+    );
     Some(Outcome::UnderWay)
 }
 

@@ -5,7 +5,7 @@ use super::replies::Replies;
 use super::timers::sleep;
 use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS};
-use crate::command::{self, Found, NOT_UPGRADED, Outage, Route, Runner, flag};
+use crate::command::{self, Found, NOT_UPGRADED, Outage, Route, Runner, Undo, flag};
 use crate::feature::Feature;
 use crate::filesystem::deferred;
 use crate::resp::{Args, Error, Output, Reply};
@@ -116,9 +116,10 @@ pub(super) fn edit_of(
     server: &Server,
     found: Found,
     args: Args<'_>,
+    undo: &mut Undo,
 ) -> Result<Option<Edit>, Error> {
     if found.runner != Runner::EditUsers {
-        return command::metadata_edit(server, args);
+        return command::metadata_edit(server, args, undo);
     }
     if !server.metadata.supports(Feature::Metadata) {
         return Err(Error::new(NOT_UPGRADED));
@@ -136,6 +137,7 @@ pub(super) fn submit(
     (session, replies): (&mut Session, &Rc<RefCell<Replies>>),
     stats: &Arc<WorkerStats>,
     (found, edit): (Found, Edit),
+    undo: Undo,
 ) {
     if matches!(&edit, Edit::Users(change) if change.deletes(&session.user.name)) {
         session.resign(server);
@@ -146,6 +148,7 @@ pub(super) fn submit(
     client.connection_state.note_work(true);
     let place = replies.borrow_mut().reserve(0, true);
     let (client, replies, stats) = (client.clone(), Rc::downgrade(replies), stats.clone());
+    let coordinator = server.process.coordinator();
     spawn_local(async move {
         let Ok(result) = result.await else { return client.kill() };
         client.connection_state.note_work(false);
@@ -157,6 +160,7 @@ pub(super) fn submit(
             (Ok(removed), Edit::Unset(_)) => reply.int(removed as i64),
             (Ok(_), _) => reply.ok(),
             (Err(text), _) => {
+                coordinator.iter().for_each(|coordinator| undo.apply(coordinator));
                 let error = Error::from(text);
                 reply.error(&error);
                 stats.error(error.code());

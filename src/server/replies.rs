@@ -289,6 +289,11 @@ impl Replies {
         Some(replies)
     }
 
+    /// Returns whether a place that was reserved and not filled still exists. It goes with the connection.
+    pub(crate) fn awaits(&self, place: u64) -> bool {
+        (self.first..self.next_place()).contains(&place)
+    }
+
     fn place_mut(&mut self, place: u64) -> Option<&mut Place> {
         self.places.get_mut(place.checked_sub(self.first)? as usize)
     }

@@ -12,6 +12,7 @@ use crate::net::{StdStream, Stream};
 use crate::resp::{Args, Error, parse_int};
 use crate::state::durability::replication::{Copied, Kind, Noted, Phase, Position};
 use crate::state::{NodeHandle, NodeState, Server, Session};
+use crate::stats::clock::{SHIFT_MIN_MS, notice_steps};
 use crate::stats::{now_us, progress};
 use anyhow::{Context, Result, ensure};
 use inlet::{Inlet, Pulse};
@@ -49,7 +50,7 @@ impl Inflow {
         let stream = |at| str::from_utf8(args.get(at)?).ok()?.parse().ok();
         let inflow = Inflow {
             number: stream(2).ok_or(Error::NOT_INTEGER)?,
-            shift_ms: int(4)?,
+            shift_ms: int(4)?.saturating_sub(notice_steps()),
             reverses: stream(5),
             continues: stream(6).zip(stream(7)).zip(stream(8)).map(|((a, b), c)| [a, b, c]),
         };
@@ -85,7 +86,8 @@ impl Inflow {
 
     fn run(self, node: &NodeHandle, socket: StdStream) -> Result<Infallible> {
         inlet::serve(node, self.number, socket, |inlet, pulse| {
-            let replay = Replay::new(node).shifted(self.shift_ms);
+            let mut replay = Replay::new(node);
+            replay.set_shift(self.shift_ms);
             let kinds = node.notes.kinds();
             let mut standby = Standby {
                 inflow: self,
@@ -152,7 +154,8 @@ impl Standby<'_> {
     }
 
     fn follow(&mut self, inlet: &mut Inlet<'_>) -> Result<Infallible> {
-        let (node, Inflow { number, shift_ms, .. }) = (self.node, self.inflow);
+        let (node, number) = (self.node, self.inflow.number);
+        let mut replied_ms = now_us() / 1000;
         let kept = self.begin(inlet)?;
         let first = kept.unwrap_or(Position { first_stream: number, rounds: 0 });
         let (mut at, mut is_filled, mut is_in_sync) = (first, kept.is_some(), false);
@@ -166,7 +169,8 @@ impl Standby<'_> {
             let mut clock_lag = None;
             if matches!(kind, frame::PARTIAL | frame::COMPLETE) {
                 let time = u64::from_le_bytes(inlet.get(content).try_into().map_err(|_| Damaged)?);
-                let lag_ms = shifted(time, shift_ms).saturating_sub(now_us() / 1000);
+                self.correct_shift(time, replied_ms);
+                let lag_ms = shifted(time, self.inflow.shift_ms).saturating_sub(now_us() / 1000);
                 clock_lag = Some(Duration::from_millis(lag_ms.min(CLOCK_LAG_MAX_MS)));
                 at.rounds += 1;
                 is_filled |= kind == frame::COMPLETE;
@@ -204,9 +208,22 @@ impl Standby<'_> {
                 node.replication.enter(number, Phase::InSync);
             }
             if clock_lag.is_some() {
+                replied_ms = now_us() / 1000;
                 inlet.send(&[frame::APPLIED])?;
                 node.replication.count_applied(number, 0);
             }
+        }
+    }
+
+    /// Follows clocks that drift apart, or a primary of an earlier release whose clock was stepped. The primary has ended
+    /// this round at `time`: before now, and after it got the reply that was sent at `replied_ms`.
+    fn correct_shift(&mut self, time: u64, replied_ms: u64) {
+        let at = |own_ms: u64| (own_ms as i64).saturating_sub_unsigned(time);
+        let nearest = self.inflow.shift_ms.clamp(at(replied_ms), at(now_us() / 1000));
+        if nearest.abs_diff(self.inflow.shift_ms) >= SHIFT_MIN_MS as u64 {
+            self.inflow.shift_ms = nearest;
+            self.replay.set_shift(nearest);
+            self.node.replication.set_shift(nearest);
         }
     }
 

@@ -3,6 +3,7 @@
 use super::admission::is_full;
 use super::attendant::has_input;
 use super::balance::Balancer;
+use super::defragment::Defragmenter;
 use super::timers::{interval, sleep};
 use super::{Client, Server};
 use crate::config::Setting;
@@ -15,6 +16,8 @@ use tokio::time::MissedTickBehavior;
 /// Longest pause between two rounds of the store's upkeep: while its size changes, and while it does not.
 const TICK_MS: u64 = 10;
 const IDLE_TICK_MS: u64 = 100;
+/// How often the fragmentation is measured while the store is not nearly full.
+const HOLES_MS: u64 = 250;
 /// Number of clients to look at before others run.
 const CLIENTS_PER_TURN: usize = 500;
 /// How long a client without a login may be idle while the server has no room for others.
@@ -117,18 +120,21 @@ fn is_idle_stranger(client: &Client, now: u64) -> bool {
 /// Frees expired keys when they are due, evicts after the limit was lowered, does deferred work of the store, and
 /// offers blocked clients the fill leases that have ended, and the elements that nobody has popped.
 pub(super) async fn maintain_store(server: Arc<Server>) {
-    let Some(node) = server.node() else { return };
-    let store = &node.store;
+    let Some(node) = server.node_handle() else { return };
+    let (store, mut defragmenter) = (&node.store, Defragmenter::new());
     let (mut used, mut is_sampled) = (0, Instant::now());
     let mut idle = interval(Duration::from_millis(IDLE_TICK_MS));
     loop {
         let now = server.now_us() / 1000;
-        if is_sampled.elapsed().as_millis() as u64 >= TICK_MS {
+        let (limit, is_full) = (store.budget.limit(), store.budget.is_nearly_full());
+        if is_sampled.elapsed().as_millis() as u64 >= if is_full { TICK_MS } else { HOLES_MS } {
             is_sampled = Instant::now();
             // Entirely free pages soon return to the system, but holes between used memory do not.
-            let full = store.budget.is_nearly_full();
-            let (allocated, active, _) = if full { process::allocator() } else { (0, 0, 0) };
-            store.budget.hold_back(active.saturating_sub(allocated));
+            let matters = limit > 0 && store.budget.used() as u64 > limit / 8;
+            let (allocated, active, _) = if matters { process::allocator() } else { (0, 0, 0) };
+            let holes = active.saturating_sub(allocated);
+            store.budget.hold_back(if is_full { holes } else { 0 });
+            defragmenter.check(&node, holes);
         }
         // Keys that are due but stay must not shorten the pause below.
         let active = server.active_expire.load(Relaxed) && !store.budget.is_paused(now);

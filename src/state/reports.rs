@@ -11,7 +11,8 @@ use super::{Client, Server, Session};
 use crate::config::Setting;
 use crate::resp::{Args, parse_int};
 use crate::spec::{Entry, Route, flag};
-use crate::stats::{Event, now_us};
+use crate::stats::Event;
+use crate::stats::unix_us;
 use bytes::BytesMut;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -88,7 +89,7 @@ impl Server {
             let most = self.config.number_of(Setting::SlowlogMaxLen) as usize;
             self.slowlog.note(
                 most,
-                (us, now_us()),
+                (us, unix_us()),
                 entry.spec,
                 args,
                 (&client.addr, client.name()),

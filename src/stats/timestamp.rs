@@ -1,8 +1,9 @@
 //! Timestamps of the monotonic clock, and their wall-clock time.
 
+use super::clock::{notice_steps, now_us};
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// Maximum distance between the readings of the two clocks, and the number of attempts to achieve it.
 const CLOSE: Duration = Duration::from_micros(20);
@@ -38,7 +39,8 @@ impl Timestamp {
     }
 }
 
-/// Converts a [`Timestamp`] to wall-clock time, without reading another clock.
+/// Converts a [`Timestamp`] to the time of deadlines, without reading another clock. That is the wall-clock time,
+/// without the steps of the system's clock since the process has started.
 #[derive(Debug, Default)]
 pub struct WallClock(AtomicU64);
 
@@ -50,13 +52,14 @@ impl WallClock {
         clock
     }
 
-    /// Synchronizes with the system clock. To be called regularly, since changes of the system clock only take effect
-    /// then.
+    /// Synchronizes with the clock of deadlines, which also counts while the machine sleeps. To be called regularly,
+    /// since steps of the system's clock are only noticed then.
     pub fn set(&self) {
+        notice_steps();
         let read = || {
             let before = Timestamp::now();
-            let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            (before.elapsed(), (since_1970.as_nanos() as u64).wrapping_sub(before.0))
+            let now_ns = now_us().wrapping_mul(1000);
+            (before.elapsed(), now_ns.wrapping_sub(before.0))
         };
         // An interruption between the two readings makes them inaccurate, so take the closest pair.
         let mut best = read();
@@ -76,11 +79,6 @@ impl WallClock {
     }
 }
 
-/// Returns the time in microseconds since 1970.
-pub(crate) fn now_us() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -89,7 +87,7 @@ mod tests {
     fn the_wall_clock_agrees_with_the_system() {
         let clock = WallClock::new();
         std::thread::sleep(Duration::from_millis(5));
-        let system = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+        let system = || crate::stats::unix_us() / 1000;
         let (before, ms, after) = (system(), clock.ms(Timestamp::now()), system());
         assert!((before - 1..=after + 1).contains(&ms), "{ms} is not within {before} to {after}");
     }

@@ -36,6 +36,9 @@ pub struct Budget {
     receivers: AtomicUsize,
     peak: AtomicUsize,
     limit: AtomicU64,
+    /// See [`Budget::hold_surplus`] and [`Budget::allow_holds`].
+    held_limit: AtomicU64,
+    allows_holds: AtomicBool,
     policy: AtomicU8,
     samples: AtomicU32,
     log_factor: AtomicU32,
@@ -65,6 +68,8 @@ impl Budget {
             receivers: AtomicUsize::new(0),
             peak: AtomicUsize::new(0),
             limit: AtomicU64::new(0),
+            held_limit: AtomicU64::new(0),
+            allows_holds: AtomicBool::new(false),
             policy: AtomicU8::new(0),
             samples: AtomicU32::new(10),
             log_factor: AtomicU32::new(10),
@@ -81,6 +86,10 @@ impl Budget {
 
     /// Changes limit and policy at run time; the next ticks evict down to a lower limit.
     pub fn configure(&self, limit: u64, policy: Policy) {
+        let earlier = Some(self.limit()).filter(|&it| it != 0).unwrap_or(self.used() as u64);
+        if limit != 0 && limit < earlier && self.allows_holds.load(Relaxed) {
+            self.held_limit.fetch_max(earlier, Relaxed);
+        }
         let before = self.limit.swap(limit, Relaxed);
         let old = self.policy.swap(policy as u8, Relaxed);
         if (before, old) != (limit, policy as u8) {
@@ -92,10 +101,38 @@ impl Budget {
         }
     }
 
+    /// Lets memory stay at an earlier, higher limit while keys migrate to other nodes. 0 ends that.
+    pub(crate) fn hold_surplus(&self, limit: u64) {
+        self.held_limit.store(limit, Relaxed);
+    }
+
+    pub(crate) fn held_limit(&self) -> u64 {
+        self.held_limit.load(Relaxed)
+    }
+
+    /// Returns the limit, or the higher one of a hold. 0 means no limit.
+    #[inline]
+    pub(crate) fn limit_in_force(&self) -> u64 {
+        match self.limit() {
+            0 => 0,
+            limit => limit.max(self.held_limit()),
+        }
+    }
+
+    /// Sets whether a lower limit begins such a hold. Whoever allows that must also end the hold.
+    pub(crate) fn allow_holds(&self, allows: bool) {
+        self.allows_holds.store(allows, Relaxed);
+    }
+
     /// Returns whether usage is high enough for [`Budget::hold_back`] to cause evictions.
     pub fn is_nearly_full(&self) -> bool {
         let limit = self.limit();
         limit != 0 && self.used() as u64 >= limit - limit / HELD_BACK_PART
+    }
+
+    /// Returns how many bytes of fragmentation cost no keys.
+    pub(crate) fn tolerated_holes(&self) -> u64 {
+        (self.limit() / HOLES_PART).max(HOLES_MIN)
     }
 
     /// Lowers the effective limit by twice the fragmentation (`holes`, in bytes) beyond what is tolerated; twice, since
@@ -104,10 +141,9 @@ impl Budget {
     /// count each other's holes.
     pub fn hold_back(&self, holes: u64) {
         let (limit, policy) = (self.limit(), self.policy());
-        let tolerated = (limit / HOLES_PART).max(HOLES_MIN);
         let evicts = !policy.is_volatile() && policy != Policy::NoEviction;
         let most = if evicts { limit / HELD_BACK_PART } else { 0 };
-        let beyond = holes.saturating_sub(tolerated);
+        let beyond = holes.saturating_sub(self.tolerated_holes());
         self.held_back.store(beyond.saturating_mul(2).min(most), Relaxed);
     }
 
@@ -257,7 +293,7 @@ impl Budget {
 
     /// Returns the number of bytes that must be freed before `need` more fit.
     pub fn excess(&self, need: usize) -> u64 {
-        match self.limit() {
+        match self.limit_in_force() {
             0 => 0,
             limit => {
                 let allowed = limit - self.held_back.load(Relaxed).min(limit / HELD_BACK_PART);

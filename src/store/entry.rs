@@ -23,7 +23,7 @@ use super::meta::{EXPIRES_AT, META, Meta, NEWER, OLDER, STAMP, WHEEL_BEFORE, WHE
 use super::object::AnyObject;
 use super::pool::Pool;
 use super::value::{Form, Str, ValueRef, ValueType};
-use crate::collections::{Kind, Object, pack::PACKED_MAX};
+use crate::collections::{Cursor, Kind, Object, Relocate, pack::PACKED_MAX};
 use crate::extensions::{ExtensionRef, TYPES};
 use crate::short;
 use bytes::Bytes;
@@ -537,5 +537,11 @@ fn unpack(value: &[u8], buffer: &mut Vec<u8>) -> Option<AnyObject> {
         ValueType::Extension(number) => {
             Some(ExtensionRef::Packed { of: TYPES[usize::from(number)], bytes }.into())
         }
+    }
+}
+
+impl Relocate for Entries {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.large.relocate(cursor);
     }
 }

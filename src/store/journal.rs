@@ -143,11 +143,9 @@ impl Taps {
             match extent {
                 Some(extent) => return self.open.push(Open { hash, db, key: key.into(), extent }),
                 None => {
-                    _ = tap.recorder.key(
-                        ChangedKey::new(db, key, hash),
-                        Change::Removed,
-                        &mut self.encoded,
-                    )
+                    let key = ChangedKey::new(db, key, hash);
+                    let pause = tap.recorder.key(key, Change::Removed, &mut self.encoded);
+                    self.pause = self.pause.max(pause);
                 }
             }
         }

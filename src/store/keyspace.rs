@@ -69,7 +69,7 @@ pub struct Keyspace<'a> {
     /// The keys that were evicted to make room for writes.
     pub(crate) evicted: u64,
     /// Writes do not remove expired fields first, as records of the journal do that.
-    pub(crate) keeps_expired_fields: bool,
+    pub(crate) is_replaying: bool,
     /// Commands publish no events: they stand in for another one.
     pub(crate) is_muted: bool,
     /// Set while a script or transaction runs.
@@ -105,7 +105,7 @@ impl<'a> Keyspace<'a> {
             forbids_eviction: false,
             evicted: 0,
             admits_all: false,
-            keeps_expired_fields: false,
+            is_replaying: false,
             is_muted: false,
             deferred: None,
             db,

@@ -7,6 +7,7 @@ use super::reclaim::give_back;
 use super::slots::Slots;
 use super::value::{Str, ValueRef};
 pub(crate) use crate::collections::pack::allocated;
+use crate::collections::{Cursor, Relocate};
 use bytes::Bytes;
 
 /// Values per block of the slab, which grows and shrinks by a block at a time and never moves values.
@@ -264,6 +265,40 @@ impl Slab {
     /// Returns the size of the values and of the slab itself, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.charged + self.slots.blocks() * allocated(BLOCK * size_of::<Large>())
+    }
+}
+
+impl Relocate for Large {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        match &mut self.body {
+            Body::Str { value, slack } => {
+                if cursor.moves(value.len() + *slack) && value.is_unique() {
+                    let mut moved = Vec::with_capacity(value.len() + *slack);
+                    moved.extend_from_slice(value);
+                    *value = moved.into();
+                }
+            }
+            Body::Compressed(_, bytes) => bytes.relocate(cursor),
+            Body::Object(object) => {
+                if cursor.moves(size_of::<AnyObject>()) {
+                    // A clone has new outer allocations, and takes over the shared inner ones.
+                    let clone = object.clone();
+                    if clone.heap_bytes() == object.heap_bytes() {
+                        *object = clone;
+                    }
+                }
+                match &mut **object {
+                    AnyObject::Collection(collection) => collection.relocate(cursor),
+                    AnyObject::Extension(extension) => extension.relocate(cursor),
+                }
+            }
+        }
+    }
+}
+
+impl Relocate for Slab {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        cursor.each(self.blocks.len(), &mut |cursor, at| cursor.items(&mut self.blocks[at]));
     }
 }
 

@@ -80,9 +80,10 @@ impl Tracked {
         self.used - self.crowds.len() + self.crowded
     }
 
-    /// Returns the memory that it takes, in bytes.
+    /// Returns the memory that it takes at its usual load, in bytes. The table itself shrinks only now and then, so
+    /// eviction would go on although it has freed enough.
     pub(super) fn bytes(&self) -> usize {
-        self.slots.len() * (size_of::<Slot>() + size_of::<u16>())
+        self.used * (size_of::<Slot>() + size_of::<u16>()) * 5 / 3
             + self.crowds.len() * CROWD_BYTES
             + self.crowded * CROWD_READER_BYTES
             + self.absent_memory()
@@ -184,10 +185,10 @@ impl Tracked {
         false
     }
 
-    /// Releases memory if most slots are free.
+    /// Releases memory if many slots are free.
     pub(super) fn shrink(&mut self) {
         let len = if self.used == 0 { 0 } else { SLOTS_MIN.max(self.used * 5 / 3) };
-        if self.slots.len() > 2 * len {
+        if 2 * self.slots.len() > 3 * len {
             self.resize(len);
         }
     }

@@ -13,6 +13,21 @@ type Key = (u64, Arc<[u8]>);
 /// Bytes for each key in addition to its name: an entry in either tree, and the reference counts.
 const ENTRY_BYTES: usize = 150;
 
+/// Number of collections that a step of defragmentation moves.
+const MOVED_PER_STEP: usize = 128;
+
+/// The collection at which defragmentation continues. It goes through both trees in their order.
+pub(super) enum Position {
+    ByName(Key),
+    ByTime((u64, Key)),
+}
+
+impl Default for Position {
+    fn default() -> Self {
+        Position::ByName(Key::default())
+    }
+}
+
 /// The next upkeep of each such collection.
 ///
 /// There may be millions. A hash table would stop its shard for as long as it takes to grow, and keep its memory when
@@ -63,6 +78,33 @@ impl Upkeep {
             self.garbage += due.garbage;
             self.expiring[usize::from(name.tag)] += u32::from(due.is_expiry);
         }
+    }
+
+    /// Removes some neighbours and adds them again, which frees their nodes and allocates new ones. Returns whether
+    /// there is more to do.
+    pub(super) fn relocate(&mut self, position: &mut Position) -> bool {
+        let (keys, next): (Vec<Key>, _) = match &*position {
+            Position::ByName(from) => {
+                let mut keys = self.by_name.range(from..).map(|(key, _)| key.clone());
+                let moved = keys.by_ref().take(MOVED_PER_STEP).collect();
+                (
+                    moved,
+                    Some(
+                        keys.next().map_or(Position::ByTime(Default::default()), Position::ByName),
+                    ),
+                )
+            }
+            Position::ByTime(from) => {
+                let mut items = self.by_time.range(from..).cloned();
+                let moved = items.by_ref().take(MOVED_PER_STEP).map(|(_, key)| key).collect();
+                (moved, items.next().map(Position::ByTime))
+            }
+        };
+        let dues: Vec<_> = keys.iter().map(|key| self.by_name.get(key).copied()).collect();
+        let names = || keys.iter().map(|key| Name { hash: key.0, tag: tag_of(key), key: &key.1 });
+        names().for_each(|name| self.set(name, None));
+        names().zip(dues).for_each(|(name, due)| self.set(name, due));
+        next.map(|next| *position = next).is_some()
     }
 
     /// Returns the tag and the name of a collection that is due.

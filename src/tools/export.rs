@@ -140,7 +140,7 @@ pub(crate) fn draft(target: &Path) -> Result<Draft> {
     remove_at_signal(path.clone())?;
     let draft = Draft::create(path, target)?;
     if let Some(old) = old {
-        draft.file.set_permissions(old.permissions())?;
+        crate::filesystem::set_permissions(&draft.file, old.permissions())?;
     }
     Ok(draft)
 }

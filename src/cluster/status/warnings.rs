@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// Maximum number of addresses in a list within a sentence.
 const LISTED_MAX: usize = 3;
-/// From this difference between clocks on, deadlines are shifted when keys move.
+/// From this difference between clocks on, absolute times such as those of EXPIREAT noticeably depend on the node.
 const SKEW_MS: u64 = 1000;
 
 /// The settings of a node that must suit those of other members, and its transfers. It sends them with its heartbeats.

@@ -4,6 +4,7 @@ use super::deadlines::Deadlines;
 use super::entry::{self, Entry, earliest, first, name};
 use crate::collections::buckets::{Buckets, Location, Records, Seed};
 use crate::collections::pack::allocated;
+use crate::collections::relocate::{Cursor, Relocate};
 use crate::short;
 
 /// A large hash.
@@ -162,5 +163,15 @@ impl Records for Fields {
         if let Some(deadlines) = &mut self.deadlines {
             deadlines.set(bucket, earliest(records));
         }
+    }
+}
+
+impl Relocate for BigHash {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        cursor.each(2, &mut |cursor, part| match &mut self.fields.records_mut().deadlines {
+            Some(deadlines) if part == 0 => deadlines.relocate(cursor),
+            _ if part == 0 => {}
+            _ => self.fields.relocate(cursor),
+        });
     }
 }

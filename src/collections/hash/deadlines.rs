@@ -1,6 +1,7 @@
 //! The earliest expiry time of each bucket, and of all buckets: a tree of minima, without nodes for empty ranges.
 
 use crate::collections::pack::allocated;
+use crate::collections::relocate::{Cursor, Relocate};
 use crate::collections::shared::COUNT_BYTES;
 use triomphe::Arc;
 
@@ -138,6 +139,26 @@ impl Node {
             }
         }
         false
+    }
+}
+
+impl Relocate for Deadlines {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.root.relocate(cursor);
+    }
+}
+
+impl Relocate for Arc<Node> {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        let Some(node) = Arc::get_mut(self) else { return };
+        if cursor.moves(size_of::<Node>()) {
+            cursor.move_buffer(&mut node.children);
+            *self = Arc::new(Node { children: std::mem::take(&mut node.children), ..*node });
+        }
+        let Some(Node { children, .. }) = Arc::get_mut(self) else { return };
+        cursor.each(children.len(), &mut |cursor, at| {
+            children[at].iter_mut().for_each(|child| child.relocate(cursor));
+        });
     }
 }
 

@@ -13,6 +13,7 @@
 use super::value::{self, Value};
 use super::{BlockLimits, Id, varint};
 use crate::collections::pack;
+use crate::collections::relocate::{Cursor, Relocate};
 use crate::collections::shared::Page;
 
 /// The entry is deleted.
@@ -284,4 +285,10 @@ fn read_id(previous: Id, flags: u64, bytes: &[u8]) -> Option<(Id, &[u8])> {
         _ => (0, rest),
     };
     Some((Id::new(previous.ms.wrapping_add(time), seq), rest))
+}
+
+impl Relocate for Block {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.bytes.relocate(cursor);
+    }
 }

@@ -6,6 +6,7 @@
 use super::Id;
 use super::runs::Runs;
 use crate::collections::pack::allocated;
+use crate::collections::relocate::{Cursor, Relocate};
 use crate::collections::shared;
 
 /// Entries of removed consumers that are freed at once, in about 0.1 ms.
@@ -165,4 +166,14 @@ impl Deliveries {
         }
         self.all.free_slice(budget, heap)
     }
+}
+
+impl Relocate for Deliveries {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.all.relocate(cursor);
+    }
+}
+
+impl Relocate for Delivery {
+    fn relocate(&mut self, _: &mut Cursor) {}
 }

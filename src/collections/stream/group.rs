@@ -4,6 +4,7 @@ use super::deliveries::{Deliveries, Delivery};
 use super::names::Names;
 use super::runs::Runs;
 use super::{Id, Log};
+use crate::collections::relocate::{Cursor, Relocate};
 
 /// The state of a group: how far it has read, and which consumers have unacknowledged entries.
 #[derive(Clone)]
@@ -186,5 +187,17 @@ impl<'a> GroupRef<'a> {
     /// Returns the number of consumers.
     pub fn consumers_len(&self) -> usize {
         self.group.consumers.len()
+    }
+}
+
+impl Relocate for Group {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        cursor.all([&mut self.pending, &mut self.consumers]);
+    }
+}
+
+impl Relocate for Consumer {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.pending.relocate(cursor);
     }
 }

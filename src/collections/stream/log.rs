@@ -3,6 +3,7 @@
 use super::Id;
 use super::block::{Block, Entry, Fields};
 use super::runs::Runs;
+use crate::collections::relocate::{Cursor, Relocate};
 
 /// Maximum bytes of names and values in an entry, as in Redis.
 const ENTRY_MAX: usize = 1 << 30;
@@ -386,4 +387,10 @@ impl Log {
 /// Returns how many entries trimming may delete: see [`Log::trim`].
 fn most(about: Option<u64>) -> u64 {
     about.filter(|&most| most > 0).unwrap_or(u64::MAX)
+}
+
+impl Relocate for Log {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.blocks.relocate(cursor);
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::runs::Runs;
 use crate::collections::pack::allocated;
+use crate::collections::relocate::{Cursor, Relocate};
 use crate::collections::shared::Shared;
 use std::cmp::Ordering;
 
@@ -156,6 +157,20 @@ impl<T: Clone> Names<T> {
             }
         }
         false
+    }
+}
+
+impl<T: Clone + Relocate> Relocate for Names<T> {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.order.move_buffer(cursor);
+        self.things.relocate(cursor);
+    }
+}
+
+impl<T: Relocate> Relocate for Named<T> {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.name.relocate(cursor);
+        self.thing.relocate(cursor);
     }
 }
 

@@ -4,6 +4,7 @@
 //! standard library's B-tree would stay half empty. The memory is known exactly: every change updates `heap`.
 
 use crate::collections::pack::allocated;
+use crate::collections::relocate::{Cursor, Relocate};
 use crate::collections::shared::Shared;
 use std::collections::VecDeque;
 
@@ -291,6 +292,15 @@ impl<K: Copy + Ord, V: Clone> Runs<K, V> {
             *budget -= 1;
         }
         !self.is_empty()
+    }
+}
+
+impl<K: Clone, V: Clone + Relocate> Relocate for Runs<K, V> {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        cursor.each(self.runs.len(), &mut |cursor, at| {
+            let items = self.runs[at].items.move_buffer(cursor);
+            cursor.each(items.len(), &mut |cursor, at| items[at].1.relocate(cursor));
+        });
     }
 }
 

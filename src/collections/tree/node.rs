@@ -3,6 +3,7 @@
 //! Siblings are either all pages or all nodes. `heap` counts the memory of the tree: a resized part is subtracted
 //! before the change and added after it.
 
+use crate::collections::relocate::{Cursor, Relocate};
 use std::mem;
 use std::ops::{Deref, DerefMut, Range};
 use triomphe::Arc;
@@ -321,4 +322,22 @@ pub(super) fn unite<L: Layout>(children: &mut Children<L::Key>, left: usize, hea
     let both = children[left].size() + children[left + 1].size();
     share::<L>(children, left, both, heap);
     remove_child(children, left + 1, heap);
+}
+
+impl<K: Copy> Relocate for Children<K> {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        let Some(children) = self.0.as_mut().filter(|it| it.is_unique()) else { return };
+        if cursor.moves(size_of_val(&children[..])) {
+            let old = Arc::get_mut(children).unwrap_or_default().iter_mut();
+            let take = |it: &mut Child<K>| Child {
+                below: mem::replace(&mut it.below, Below::Page(Page::default())),
+                ..*it
+            };
+            *children = old.map(take).collect();
+        }
+        cursor.each(self.len(), &mut |cursor, at| match &mut self[at].below {
+            Below::Page(page) => page.relocate(cursor),
+            Below::Node(children) => children.relocate(cursor),
+        });
+    }
 }

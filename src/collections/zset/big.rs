@@ -13,6 +13,7 @@ use super::super::tree::{Layout, Position, Tree};
 use super::index::{Index, Name};
 use super::record::{self, Encoded};
 use super::removed::Removed;
+use crate::collections::relocate::{Cursor, Relocate};
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -300,4 +301,10 @@ pub(super) fn members(
         rest = after;
         Some((member, score))
     })
+}
+
+impl Relocate for BigZset {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        cursor.all([&mut self.tree, &mut self.index]);
+    }
 }

@@ -5,6 +5,7 @@
 use super::super::buckets::{Buckets, Location, Records, Seed};
 use super::super::pack;
 use super::record::{self, Encoded, FREE};
+use crate::collections::relocate::{Cursor, Relocate};
 use crate::short;
 
 /// Bytes of a hash.
@@ -229,5 +230,11 @@ impl Index {
                 visit(name, score);
             }
         })
+    }
+}
+
+impl Relocate for Index {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        self.0.relocate(cursor);
     }
 }

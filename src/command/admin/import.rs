@@ -9,6 +9,7 @@ use crate::command::row::{Context, Walk};
 use crate::command::walk::at_once;
 use crate::journal::{self, Receiver, Record};
 use crate::resp::{Args, Error, Reply};
+use crate::stats::clock::{from_unix, notice_steps};
 use crate::store::{Busy, Expiry, Keyspace, LockSet, PrefetchStage, Sweep};
 use bytes::BytesMut;
 use std::ops::Range;
@@ -57,8 +58,8 @@ pub(crate) fn begin(
     Ok(())
 }
 
-/// `LARDER JOURNAL version shift records [COMPRESSED|NOEVICT]`: `shift` milliseconds are added to the sender's deadlines. Replies
-/// with a removal for each key that is missing now for lack of memory.
+/// `LARDER JOURNAL version shift records [COMPRESSED|NOEVICT]`: `shift` milliseconds turn the sender's deadlines into
+/// the Unix time of this machine. Replies with a removal for each key that is missing now for lack of memory.
 pub(in crate::command) fn journal(
     index: &'static Index,
     cx: &mut Context<'_, '_>,
@@ -71,7 +72,9 @@ pub(in crate::command) fn journal(
     }
     let (shift_ms, store) = (int(args.at(3))?, cx.server.store.clone().ok_or(NOT_COPIED)?);
     let place = cx.session.receiver().ok_or(NOT_COPIED)?;
-    let mut receiver = place.take().unwrap_or_else(|| Box::new(Receiver::new(store, shift_ms)));
+    let mut receiver = place
+        .take()
+        .unwrap_or_else(|| Box::new(Receiver::new(store, shift_ms.saturating_sub(notice_steps()))));
     if args.is(5, "COMPRESSED") {
         receiver.expect_compressed();
     }
@@ -138,6 +141,7 @@ pub(crate) fn keys(
     let mut refused = BytesMut::new();
     for (hash, copy) in copies {
         let StringCopy { name, value, expires_at, idle_s, frequency } = copy;
+        let expires_at = from_unix(expires_at);
         keyspace.switch_to(db, now, name, hash);
         let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
         if expires_at > 0 && expires_at <= now {

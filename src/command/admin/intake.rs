@@ -6,6 +6,7 @@ use crate::command::types::extensions::check_level;
 use crate::dump::{Assembly, Limits, OwnedValue, Unreadable};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Arriving, NO_INTAKE};
+use crate::stats::clock::{from_unix, stepped_ms};
 use crate::store::{Classes, Expiry, Policy};
 use std::time::Duration;
 
@@ -22,12 +23,12 @@ pub(crate) fn intake(
     match args.len() {
         6 if args.is(3, "BEGIN") => {
             let lease = Duration::from_millis(number(args.at(4))?).min(LEASE_MAX);
-            node.intake.begin(token, lease, number(args.at(5))?)?;
+            node.intake.begin(token, lease, from_unix(number(args.at(5))?))?;
             // Blocked clients would pop what is imported.
             server.clients.end_waits();
         }
         5 if args.is(3, "RENEW") => {
-            let time = number(args.at(4))?;
+            let time = from_unix(number(args.at(4))?);
             node.intake.renew(token, |importer| importer.time = time)?;
         }
         4 if args.is(3, "FLUSH") || args.is(3, "FLUSHED") => {
@@ -80,7 +81,7 @@ pub(crate) fn piece(
             key: key.to_vec(),
             pieces,
             portion: Vec::new(),
-            assembly: Assembly::new(limits, 0),
+            assembly: Assembly::new(limits, -stepped_ms()),
         }
     } else {
         let value = earlier.filter(|value| value.key == key && value.pieces == pieces);
@@ -111,7 +112,7 @@ fn put(
     expires_at: u64,
 ) -> Result<(), Error> {
     check_level(cx, value.value())?;
-    let expires_at = expires_at.min(i64::MAX as u64);
+    let expires_at = from_unix(expires_at);
     if (1..=cx.now()).contains(&expires_at) {
         cx.keyspace.remove(key);
         return Ok(());

@@ -11,7 +11,7 @@ pub(crate) fn doctor(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.verbatim(&doctor::latency(cx.server, cx.now() / 1000));
+    reply.verbatim(&doctor::latency(cx.server, cx.unix_ms() / 1000));
     Ok(())
 }
 
@@ -27,7 +27,7 @@ pub(crate) fn graph(
 ) -> Result<(), Error> {
     let event = args.at(2);
     let series = cx.server.events.find(event).ok_or_else(|| no_samples(event))?;
-    reply.verbatim(&series.graph(&String::from_utf8_lossy(event), cx.now() / 1000));
+    reply.verbatim(&series.graph(&String::from_utf8_lossy(event), cx.unix_ms() / 1000));
     Ok(())
 }
 

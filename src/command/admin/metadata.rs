@@ -14,9 +14,31 @@ use crate::state::{Role, Server};
 pub(crate) const NOT_UPGRADED: &str = "ERR this cluster stores no users or settings yet: when all members run this \
                                        release, raise its feature level by `larder cluster upgrade`";
 
+/// The earlier values of the parameters that a CONFIG SET has changed before the cluster has accepted the others.
+#[derive(Default)]
+pub(crate) struct Undo(Vec<(&'static Param, String)>);
+
+impl Undo {
+    fn keep(&mut self, server: &Server, changes: &[(&'static Param, &str)]) {
+        self.0.extend(changes.iter().map(|&(param, _)| (param, server.value_in_force(param))));
+    }
+
+    /// Sets the parameters back, since the cluster has refused the edit.
+    pub(crate) fn apply(&self, server: &Server) {
+        let changes = self.0.iter().map(|(param, value)| (*param, value.as_str())).collect();
+        if let Err(error) = reconfigure(server, changes) {
+            tracing::warn!(error = %error.text(), "cannot undo a part of a CONFIG SET that was refused");
+        }
+    }
+}
+
 /// Returns the edit for a request with `Runner::EditSettings` at a member, or `None` if it is executed as outside a cluster.
-/// Parameters of this server alone are set at once.
-pub(crate) fn edit(server: &Server, args: Args<'_>) -> Result<Option<Edit>, Error> {
+/// Parameters of this server alone are set at once, and added to `undo`.
+pub(crate) fn edit(
+    server: &Server,
+    args: Args<'_>,
+    undo: &mut Undo,
+) -> Result<Option<Edit>, Error> {
     if args.is(1, "UPGRADE") {
         return Ok(Some(Edit::Upgrade(LEVEL)));
     }
@@ -39,6 +61,7 @@ pub(crate) fn edit(server: &Server, args: Args<'_>) -> Result<Option<Edit>, Erro
         && server.users.default_user().is_defined()
     {
         // As in Redis, the password of a lone server replaces those of the user `default`, which is stored.
+        undo.keep(server, &changes);
         let (param, password) = changes.remove(at);
         reconfigure(server, changes)?;
         coordinator.config.set(param, password)?;
@@ -47,6 +70,7 @@ pub(crate) fn edit(server: &Server, args: Args<'_>) -> Result<Option<Edit>, Erro
     }
     if edit.is_some() {
         changes.retain(|(param, _)| !param.is_of_cluster());
+        undo.keep(server, &changes);
         reconfigure(server, changes)?;
     }
     Ok(edit)

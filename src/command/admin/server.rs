@@ -13,6 +13,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::spec::modules;
 use crate::state::{AtStop, Role};
 use crate::stats::process;
+use crate::stats::unix_us;
 use crate::store::Access;
 
 pub(crate) fn dbsize(
@@ -233,11 +234,11 @@ pub(crate) fn module_list(
 }
 
 pub(crate) fn time(
-    cx: &mut Context<'_, '_>,
+    _: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let us = cx.server.now_us();
+    let us = unix_us();
     reply.array(2);
     reply.bulk((us / 1_000_000).to_string().as_bytes());
     reply.bulk((us % 1_000_000).to_string().as_bytes());

@@ -7,6 +7,7 @@ use crate::command::expire::Unit;
 use crate::command::options::{REPEATED_BYTES_MAX, REPLY_TOO_LARGE, int, key};
 use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
+use crate::stats::clock::to_unix;
 use crate::store::Effect;
 use smallvec::SmallVec;
 
@@ -116,7 +117,7 @@ pub(crate) fn hexpiretime(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     for_each(cx, args, reply, |entry| {
-        entry.expires_at.map_or(NO_TIME, |at| at.div_ceil(1000) as i64)
+        entry.expires_at.map_or(NO_TIME, |at| to_unix(at).div_ceil(1000) as i64)
     })
 }
 
@@ -125,7 +126,7 @@ pub(crate) fn hpexpiretime(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    for_each(cx, args, reply, |entry| entry.expires_at.map_or(NO_TIME, |at| at as i64))
+    for_each(cx, args, reply, |entry| entry.expires_at.map_or(NO_TIME, |at| to_unix(at) as i64))
 }
 
 pub(crate) fn hpersist(

@@ -98,7 +98,7 @@ pub(crate) fn xadd(
     if id == NewId::Exactly(Id::ZERO) {
         return Err(Error::new("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    let (now, limits) = (cx.now(), limits(cx.server));
+    let (now, limits) = (cx.unix_ms(), limits(cx.server));
     let (mut trimmed, mut rest) = (0, None);
     let add = |stream: &mut Stream| {
         let added = stream.log.add(id, fields, now, limits);

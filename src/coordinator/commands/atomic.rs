@@ -2,6 +2,7 @@
 
 mod trial;
 
+use super::flushing::Doomed;
 use crate::command::Found;
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::Stop;
@@ -10,6 +11,7 @@ use crate::coordinator::router::scope::Scope;
 use crate::coordinator::transaction::run_transaction;
 use crate::resp::Args;
 use crate::server::{Call, Outcome};
+use crate::stats::Timestamp;
 use crate::task::spawn_local;
 
 impl Coordinator {
@@ -51,7 +53,11 @@ impl Coordinator {
         let (request, client) = (args.to_owned(), call.session.client.clone());
         let caller = Caller::reserve(call, found.id, request.memory(), false);
         let request = (found, request, call.session.db());
-        spawn_local(run_transaction(self.router.clone(), client, caller, request));
+        let (router, indexes) = (self.router.clone(), Doomed::of(call, found));
+        spawn_local(async move {
+            let reply = run_transaction(&router, &client, &caller, request).await;
+            caller.answer(&indexes.drop_after(router.server(), reply).await, Timestamp::now());
+        });
         Outcome::UnderWay
     }
 }

@@ -7,7 +7,7 @@
 use super::Retry;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
 use crate::command::{Found, Merge};
-use crate::config::Setting;
+use crate::config::{Setting, find};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::dial::Full;
 use crate::coordinator::backend::handshake::{Member, connect_member, text_of, within};
@@ -20,6 +20,7 @@ use crate::server::{Call, Client, Outcome, sleep};
 use crate::task::spawn_local;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::BytesMut;
+use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -126,6 +127,47 @@ impl Coordinator {
     }
 }
 
+impl Coordinator {
+    /// Sends the nodes' parameters of a CONFIG SET that the cluster does not store, such as `save ""`, to the nodes without
+    /// slots. Those that do not answer are skipped. Returns `None` once the request itself may run.
+    pub(super) fn configure_standbys(
+        &self,
+        call: &mut Call<'_>,
+        args: Args<'_>,
+    ) -> Option<Outcome> {
+        let task = match Retry::take(call) {
+            Some(Retry::Peers(task)) => task,
+            Some(other) => {
+                other.keep(call);
+                return None;
+            }
+            None => {
+                let (cluster, routes) =
+                    (call.server.cluster_handle()?.clone(), self.router.routes());
+                let is_of_nodes =
+                    |&at: &usize| find(args.at(at)).is_some_and(|it| it.is_of_cluster());
+                let pairs = (2..args.len() - 1).step_by(2).filter(is_of_nodes);
+                let pairs = pairs.flat_map(|at| [args.at(at), args.at(at + 1)]);
+                let words: Vec<_> = args.from(0).take(2).chain(pairs).collect();
+                let mut nodes = members(&cluster, Role::Node).filter(|_| words.len() > 2)?;
+                nodes.retain(|node| !routes.table().nodes().contains(&node.addr));
+                if nodes.is_empty() {
+                    return None;
+                }
+                let request = encoded(ArgsBuf::build(&words).args());
+                let patience =
+                    Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
+                Task::spawn(call, async move {
+                    join_all(nodes.iter().map(|node| ask(&cluster, node, &request, patience)))
+                        .await;
+                    Ok(Vec::new())
+                })
+            }
+        };
+        task.result(call, Retry::Peers).err()
+    }
+}
+
 /// A task whose result a request needs. The connection retries the request until there is one.
 pub(super) struct Task<T>(oneshot::Receiver<Result<T, Error>>);
 
@@ -190,12 +232,15 @@ fn add_lines(lines: &mut String, reply: &[u8], coordinator: &str) {
 /// Returns the other coordinators, except those known to be down. `None` if the members of the cluster are not known
 /// yet.
 pub(super) fn peers(cluster: &ClusterHandle) -> Option<Vec<Peer>> {
+    members(cluster, Role::Coordinator)
+}
+
+/// Does the same for any role.
+fn members(cluster: &ClusterHandle, role: Role) -> Option<Vec<Peer>> {
     let view = cluster.cluster_view();
     let members = view.status.as_ref()?.members.iter();
     let others = members.filter(|member| {
-        member.role == Role::Coordinator
-            && member.state != MemberState::Down
-            && member.id != cluster.id
+        member.role == role && member.state != MemberState::Down && member.id != cluster.id
     });
     Some(others.map(|member| Peer { id: member.id, addr: member.address.clone() }).collect())
 }

@@ -109,6 +109,14 @@ fn checked(reply: NodeReply) -> Result<Bytes, Error> {
     }
 }
 
+/// Returns the pattern of a prefix of an index, if not all of its keys are allowed.
+fn denied_keys(schema: &Schema, allows: impl Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
+    // Only a pattern with `*` matches a key with such a random end.
+    let end = fastrand::u128(..).to_le_bytes();
+    let prefix = schema.prefixes.iter().find(|it| !allows(it) || !allows(&[it, &end[..]].concat()));
+    prefix.map(|prefix| [prefix, &b"*"[..]].concat())
+}
+
 struct Task {
     router: Rc<Router>,
     caller: Caller,
@@ -166,14 +174,9 @@ impl Task {
 
     /// Keeps a user from creating or dropping an index of the keys of others.
     fn check_prefixes(&self, schema: &Schema) -> Result<(), Error> {
-        // Only a pattern with `*` matches a key with such a random end.
-        let end = fastrand::u128(..).to_le_bytes();
-        let may_read = |key: &[u8]| self.user.permissions.allow_read(self.found.id, key);
-        match schema.prefixes.iter().find(|it| !may_read(it) || !may_read(&[it, &end[..]].concat()))
-        {
-            Some(prefix) => Err(self.deny("read", &[prefix, &b"*"[..]].concat())),
-            None => Ok(()),
-        }
+        let denied =
+            denied_keys(schema, |key| self.user.permissions.allow_read(self.found.id, key));
+        denied.map_or(Ok(()), |keys| Err(self.deny("read", &keys)))
     }
 
     fn deny(&self, verb: &str, keys: &[u8]) -> Error {
@@ -203,13 +206,32 @@ impl Task {
         }
         let index = self.find(args)?;
         self.check_prefixes(&index.schema)?;
-        if args.is(2, "DD") {
-            self.delete_keys(&index, args.at(1)).await?;
-        }
-        edit(self.server(), Edit::DropIndexes(vec![index.id])).await
+        let mut has_deleted = false;
+        let dropping = async {
+            if args.is(2, "DD") {
+                self.delete_keys(&index, args.at(1), &mut has_deleted).await?;
+            }
+            edit(self.server(), Edit::DropIndexes(vec![index.id])).await
+        };
+        dropping.await.map_err(|error| match has_deleted {
+            false => error,
+            true => Error::from(format!(
+                "{}; keys of the index were deleted before that: repeat the request",
+                error.text().trim_end_matches('.')
+            )),
+        })
     }
 
-    async fn delete_keys(&self, index: &Known, name: &[u8]) -> Result<(), Error> {
+    async fn delete_keys(
+        &self,
+        index: &Known,
+        name: &[u8],
+        has_deleted: &mut bool,
+    ) -> Result<(), Error> {
+        let may_write = |key: &[u8]| self.user.permissions.allow_write(self.found.id, key);
+        let denied = denied_keys(&index.schema, may_write);
+        // A user who may delete only some keys must be refused before the first deletion, so all keys must be known.
+        let wanted = if denied.is_some() { Wanted::Rows(None) } else { Wanted::RowsSoFar };
         let count = DELETED_PAGE.to_string();
         let request = ArgsBuf::build(&[
             b"FT.SEARCH",
@@ -222,17 +244,18 @@ impl Task {
         ]);
         loop {
             let allowance = self.allowance(search::TIMEOUT_DEFAULT);
-            let answer = self.gather(index, &Wanted::RowsSoFar, request.args(), allowance).await?;
+            let answer = self.gather(index, &wanted, request.args(), allowance).await?;
             let (is_built, keys) = (answer.check_built().is_ok(), answer.into_keys());
-            if let Some(key) =
-                keys.iter().find(|key| !self.user.permissions.allow_write(self.found.id, key))
-            {
-                return Err(self.deny("delete", key));
+            let is_last = is_built && keys.len() < DELETED_PAGE;
+            let key = keys.iter().find(|key| !may_write(key));
+            if let Some(keys) = key.or(denied.as_ref().filter(|_| !is_last)) {
+                return Err(self.deny("delete", keys));
             }
             for keys in keys.chunks(KEYS_AT_ONCE) {
                 self.persist(async || self.send("UNLINK", keys).await).await?;
+                *has_deleted = true;
             }
-            if is_built && keys.len() < DELETED_PAGE {
+            if is_last {
                 return Ok(());
             }
         }
@@ -281,11 +304,15 @@ impl Task {
         }
     }
 
-    /// Repeats an attempt while slots move or a standby takes over, for as long as other requests wait then.
+    /// Repeats an attempt while slots move or a standby takes over, for as long as other requests wait then. Makes none
+    /// once the client has gone, which may be writing the same keys again by another connection.
     async fn persist<T>(&self, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
         // Only the pauses count, since an attempt may be a long scan.
         let mut paused = Duration::ZERO;
         loop {
+            if self.caller.is_gone() {
+                return Err(Error::new("ERR the client has gone"));
+            }
             match attempt().await {
                 Err(error)
                     if matches!(error.kind(), ErrorCode::TryAgain | ErrorCode::ClusterDown) =>

@@ -72,6 +72,11 @@ impl Caller {
         self.replies.borrow().is_killed
     }
 
+    /// Returns whether the client's connection is closed, by either end.
+    pub(crate) fn is_gone(&self) -> bool {
+        !self.replies.borrow().awaits(self.place)
+    }
+
     /// Delivers the reply.
     pub(crate) fn answer(&self, reply: &Bytes, now: Timestamp) {
         self.count(self.command, now.ns_since(self.started), reply);

@@ -9,6 +9,7 @@ use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::{Join, ListedNode};
 use crate::coordinator::plan::{self, Part, Planned, Stop, latency};
 use crate::resp::{Args, Error};
+use crate::stats::unix_us;
 
 impl Router {
     /// Plans a request for links of a class, without executing anything.
@@ -99,7 +100,7 @@ impl Router {
                 Planned::Parts(vec![Part::whole(0, db, args)], Join::Whole)
             }
             Route::AllNodes(merge) if latency::has(merge) => {
-                latency::plan(table.nodes(), db, args, merge, self.server.now_us() / 1_000_000)
+                latency::plan(table.nodes(), db, args, merge, unix_us() / 1_000_000)
             }
             Route::AllNodes(Merge::AnyOk) => {
                 let up = (0..table.nodes().len()).filter(|&node| routes.is_up(node));

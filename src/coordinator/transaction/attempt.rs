@@ -21,6 +21,7 @@ use crate::slot::Rules;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb};
 use crate::state::transactions::ledger::{ABORTED, CONFLICT, Slots};
 use crate::state::{Allowance, colocation};
+use crate::stats::unix_us;
 use crate::stats::{CommonPrefix, Timestamp};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -267,7 +268,7 @@ impl Attempt {
         if self.time.is_none() {
             self.inbox.answered().await?;
         }
-        let now = || (self.router.server().now_us() / 1000, Instant::now());
+        let now = || (unix_us() / 1000, Instant::now());
         let (time, since) = *self.time.get_or_insert_with(now);
         for one in &self.participants[self.timed..] {
             let verb = Verb::Time { unix_ms: time, elapsed_ms: since.elapsed().as_millis() as u64 };

@@ -164,9 +164,7 @@ fn add_field(
     let (field, value) = (reader.string()?, reader.string()?);
     let expires_at = match reader.number()? {
         0 => None,
-        time @ 1..=DEADLINE_MAX => {
-            Some(time.saturating_add_signed(shift_ms).clamp(1, DEADLINE_MAX))
-        }
+        time @ 1..=DEADLINE_MAX => Some(deadline(time, shift_ms)),
         _ => return Err(Unreadable::Content),
     };
     let entry = Entry { field: &field, value: &value, expires_at };
@@ -181,4 +179,9 @@ fn add_member(zset: &mut Zset, reader: &mut Reader<'_>, most: usize) -> Result<(
         Some(score)
     });
     ensure(is_new && !score.is_nan())
+}
+
+/// Adds milliseconds to the deadline of a field.
+pub(super) fn deadline(time: u64, shift_ms: i64) -> u64 {
+    time.saturating_add_signed(shift_ms).clamp(1, DEADLINE_MAX)
 }

@@ -1,6 +1,7 @@
 //! The bits of one layer of a filter, in pages that copies share until they write to them.
 
 use crate::collections::pack::allocated;
+use crate::collections::{Cursor, Relocate};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -81,5 +82,17 @@ impl Bitmap {
         self.pages.truncate(self.pages.len().saturating_sub(FREED_PAGES));
         self.len = self.pages.len() * PAGE_BYTES;
         self.len > 0
+    }
+}
+
+impl Relocate for Bitmap {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        // Only the last page can be small.
+        if let Some(last) = self.pages.last_mut()
+            && cursor.moves(last.len())
+            && Arc::strong_count(last) == 1
+        {
+            *last = last[..].into();
+        }
     }
 }

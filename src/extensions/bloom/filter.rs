@@ -3,6 +3,7 @@
 use super::bitmap::Bitmap;
 use crate::collections::hyperloglog::murmur_with_seed;
 use crate::collections::pack::allocated;
+use crate::collections::{Cursor, Relocate};
 use smallvec::{SmallVec, smallvec};
 use std::f64::consts::LN_2;
 
@@ -197,5 +198,11 @@ impl Filter {
             room += grown.room();
         }
         grown.memory() - self.memory()
+    }
+}
+
+impl Relocate for Filter {
+    fn relocate(&mut self, cursor: &mut Cursor) {
+        cursor.each(self.layers.len(), &mut |cursor, at| self.layers[at].bitmap.relocate(cursor));
     }
 }

@@ -39,7 +39,7 @@ impl fmt::Display for Error {
                 write!(f, "a path may match {MATCHES_MAX} values; select their parent, or a slice")
             }
             Error::TooMuchWork => f.write_str(
-                "the request would read the document too many times; use fewer '..', filters and paths",
+                "the request would read the document too many times; use fewer '..', filters and paths, or a simpler regular expression",
             ),
             Error::Ambiguous => f.write_str(
                 "wrong static path: to add a member, use a path of single names and indexes",

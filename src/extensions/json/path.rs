@@ -5,17 +5,15 @@
 
 use super::limits::Error;
 use super::parse::parse;
+use super::regex::Regex;
 use super::text::push_string;
-use regex::bytes::{Regex, RegexBuilder};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 
 const PATH_BYTES_MAX: usize = 64 << 10;
 /// Maximum nesting of filters and parentheses.
 const NESTING_MAX: usize = 16;
-/// Maximum length of a regular expression, its size when compiled, and the number of them in a path.
-const REGEX_BYTES_MAX: usize = 1024;
-const COMPILED_BYTES_MAX: usize = 4 << 20;
+/// Maximum number of regular expressions in a path.
 const REGEXES_MAX: usize = 16;
 
 pub(crate) struct Path {
@@ -60,7 +58,7 @@ pub(super) enum Relation {
     Equal,
     Order(fn(Ordering) -> bool),
     /// `=~`, with its expression unless the document supplies that.
-    Matches(Option<Regex>),
+    Matches(Option<Box<Regex>>),
 }
 
 pub(super) enum Operand {
@@ -68,27 +66,6 @@ pub(super) enum Operand {
     Literal(Vec<u8>),
     FromCurrent(Vec<Step>),
     FromRoot(Vec<Step>),
-}
-
-/// Compiles a regular expression, or says what is wrong with it.
-pub(super) fn compile(pattern: &[u8]) -> Result<Regex, regex::Error> {
-    if pattern.len() > REGEX_BYTES_MAX {
-        return Err(regex::Error::CompiledTooBig(REGEX_BYTES_MAX));
-    }
-    RegexBuilder::new(&String::from_utf8_lossy(pattern)).size_limit(COMPILED_BYTES_MAX).build()
-}
-
-pub(super) fn explain(error: &regex::Error) -> String {
-    match error {
-        // The lines before the last repeat the expression.
-        regex::Error::Syntax(text) => {
-            format!("a valid regular expression ({})", text.lines().last().unwrap_or_default())
-        }
-        _ => format!(
-            "a regular expression of at most {REGEX_BYTES_MAX} bytes, and {} MiB when compiled",
-            COMPILED_BYTES_MAX >> 20
-        ),
-    }
 }
 
 impl Path {
@@ -319,7 +296,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Compiles the next operand if it is a string, and does not consume it.
-    fn peek_regex(&mut self) -> Result<Option<Regex>, Error> {
+    fn peek_regex(&mut self) -> Result<Option<Box<Regex>>, Error> {
         if !matches!(self.peek(), Some(b'"' | b'\'')) {
             return Ok(None);
         }
@@ -328,7 +305,7 @@ impl<'a> Parser<'a> {
         if self.regexes > REGEXES_MAX {
             return Err(self.expected(&format!("at most {REGEXES_MAX} regular expressions")));
         }
-        compile(&pattern).map(Some).map_err(|error| self.expected(&explain(&error)))
+        Regex::new(&pattern).map(Some).map_err(|error| self.expected(&error.to_string()))
     }
 
     fn operand(&mut self) -> Result<Operand, Error> {

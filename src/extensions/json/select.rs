@@ -2,15 +2,11 @@
 
 use super::edit::Location;
 use super::limits::{Error, MATCHES_MAX, Work};
-use super::path::{Filter, Operand, Path, Relation, Step, compile, explain};
+use super::path::{Filter, Operand, Path, Relation, Step};
+use super::regex::{COMPILE_COST, Invalid, Regex};
 use super::value::{Child, Json, JsonType};
-use regex::bytes::Regex;
 use smallvec::SmallVec;
 use std::cmp::Ordering;
-
-/// The [`Work`] of compiling a regular expression, and of matching one byte.
-const COMPILE_COST: usize = 256 << 10;
-const MATCH_COST: usize = 16;
 
 /// A value that a path has selected.
 pub(crate) struct Match<'a> {
@@ -24,6 +20,13 @@ impl<'a> Match<'a> {
     /// Returns the number of arrays and objects around the value.
     pub(crate) fn depth(&self) -> usize {
         self.location.len()
+    }
+
+    /// Returns whether the value is an element of an array in this document.
+    pub(crate) fn is_element_of(&self, root: Json<'_>) -> bool {
+        let Some((_, path)) = self.location.split_last() else { return false };
+        let parent = path.iter().try_fold(root, |value, &at| Some(value.child(at as usize)?.value));
+        parent.is_some_and(|parent| parent.json_type() == JsonType::Array)
     }
 
     pub(super) fn location_of(&self, position: usize) -> Location {
@@ -70,7 +73,7 @@ struct Search<'a, 'w> {
     root: Json<'a>,
     work: &'w mut Work,
     /// A filter such as `@.name =~ $.pattern` would otherwise compile its expression for each element.
-    latest_regex: Option<Regex>,
+    latest_regex: Option<Box<Regex>>,
 }
 
 /// The state of one walk along steps.
@@ -198,21 +201,20 @@ impl<'a> Search<'a, '_> {
                 );
             }
             Relation::Order(accepts) => return Ok(order(left, right).is_some_and(accepts)),
-            Relation::Matches(regex) => regex.as_ref(),
+            Relation::Matches(regex) => regex.as_deref(),
         };
         let Some((string, pattern)) = left.string().zip(right.string()) else { return Ok(false) };
-        self.work.spend(string.len() * MATCH_COST)?;
-        let is_latest = |regex: &Regex| regex.as_str().as_bytes() == &*pattern;
-        if regex.is_none() && !self.latest_regex.as_ref().is_some_and(is_latest) {
+        if regex.is_none() && self.latest_regex.as_ref().is_none_or(|it| *it.text != *pattern) {
             self.work.spend(COMPILE_COST)?;
-            self.latest_regex = match compile(&pattern) {
+            self.latest_regex = match Regex::new(&pattern) {
                 Ok(regex) => Some(regex),
                 // A string of the document that is no expression matches nothing, as in Redis.
-                Err(regex::Error::Syntax(_)) => None,
-                Err(error) => return Err(Error::Syntax(format!("=~ needs {}", explain(&error)))),
+                Err(Invalid::Syntax(_)) => None,
+                Err(error) => return Err(Error::Syntax(format!("=~ needs {error}"))),
             };
         }
-        Ok(regex.or(self.latest_regex.as_ref()).is_some_and(|regex| regex.is_match(&string)))
+        let regex = regex.or(self.latest_regex.as_deref());
+        regex.map_or(Ok(false), |regex| regex.is_match(&string, self.work))
     }
 }
 

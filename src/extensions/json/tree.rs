@@ -7,6 +7,7 @@
 use super::edit::{Change, Cursor, Edit, replacement, rewrite};
 use super::text::{Children, close, inner, is_container, label_len, name_of, value_len};
 use crate::collections::pack::allocated;
+use crate::collections::{self, Relocate};
 use std::sync::LazyLock;
 use triomphe::Arc;
 use twox_hash::XxHash3_64;
@@ -398,5 +399,26 @@ impl Tree {
         }
         self.names.drain(unmoved - gap..unmoved);
         self.names.shrink_to(2 * self.names.len());
+    }
+}
+
+impl Relocate for Document {
+    fn relocate(&mut self, cursor: &mut collections::Cursor) {
+        let tree = match self {
+            Document::Text(text) => return text.relocate(cursor),
+            Document::Tree(tree) => cursor.move_arc(tree),
+        };
+        let Some(Tree { runs, names, .. }) = tree else { return };
+        cursor.move_buffer(names);
+        cursor.move_buffer(runs);
+        cursor.each(runs.len(), &mut |cursor, at| match &mut runs[at].body {
+            Body::Short(text) => text.relocate(cursor),
+            Body::Long(child) => {
+                if cursor.moves(size_of::<LongChild>()) && child.is_unique() {
+                    *child = Arc::new(LongChild::clone(child));
+                }
+                Arc::get_mut(child).into_iter().for_each(|it| it.value.relocate(cursor));
+            }
+        });
     }
 }

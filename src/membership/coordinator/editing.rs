@@ -18,6 +18,7 @@ use crate::membership::network::connections::Connections;
 use crate::membership::tasks::{JoinHandle, spawn_blocking};
 use crate::membership::wire::{Offer, Request};
 use crate::state::Atomicity;
+use crate::stats::unix_us;
 use std::collections::VecDeque;
 
 /// Interval at which the grants of a large cluster repeat the register.
@@ -315,7 +316,7 @@ impl<N: Connections> Driver<N> {
             manual: metadata.colocate(),
             automatic: &metadata.automatic,
             surveys: &surveys,
-            unix_s: self.server.now_us() / 1_000_000,
+            unix_s: unix_us() / 1_000_000,
         };
         (editor.plan, editor.planned_ms) = (editor.planner.plan(now, &situation), now);
     }

@@ -5,8 +5,8 @@ use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
 use crate::config::{LOG_NEEDS_LEVEL, Setting, asks_for_log, find, format_size};
 use crate::feature::{Feature, LEVEL};
 use crate::search::add_definition;
-use crate::server::now_us;
 use crate::slot::overlap;
+use crate::stats::unix_us;
 
 /// Maximum size of the text of all users. Each change sends it to all members.
 const USERS_BYTES_MAX: usize = 1 << 20;
@@ -27,7 +27,7 @@ pub(crate) fn edited(
     blockers: &[String],
 ) -> Result<Option<Metadata>, String> {
     let (mut next, mut removed) = (current.clone(), 0);
-    let version = current.stamp.version.saturating_add(1).max(now_us() / 1000);
+    let version = current.stamp.version.saturating_add(1).max(unix_us() / 1000);
     match edit {
         Edit::Restore(mut copy) => {
             copy.stamp.restores = copy.stamp.restores.max(current.stamp.restores).saturating_add(1);

@@ -10,7 +10,7 @@ use crate::replication::standby::{Report, Retained, Reversal, Sender};
 use crate::server::STANDBY_HAS_CLOSED;
 use crate::state::NodeHandle;
 use crate::state::durability::replication::{Kind, Remains};
-use crate::stats::now_us;
+use crate::stats::unix_us;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinHandle;
@@ -384,7 +384,7 @@ impl Driver {
             self.forget_state();
         }
         let (is_standby, estate) = (!self.pairing.has_snapshot(), &self.node.replication.estate);
-        let age_s = (now_us() / 1000).saturating_sub(estate.changed_unix_ms()) / 1000;
+        let age_s = (unix_us() / 1000).saturating_sub(estate.changed_unix_ms()) / 1000;
         if is_whole
             && self
                 .lease

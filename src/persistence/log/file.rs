@@ -4,20 +4,19 @@
 
 use crate::cluster::failover::tenures::Source;
 use crate::config::Setting;
-use crate::filesystem::Draft;
+use crate::filesystem::{Draft, allocate, uncache};
 use crate::journal;
 use crate::persistence::directory::{self, LATEST, LOG};
 use crate::persistence::format::{Mark, Rounds, Summary, Writer};
-use crate::persistence::kept;
 use crate::persistence::note::{self, Note};
 use crate::persistence::save::{BUFFER_BYTES, Check, check_whole, drain};
+use crate::persistence::{kept, watermark};
 use crate::script::{LibraryList, Notice};
 use crate::slot::SlotSet;
 use crate::state::durability::replication::{Frames, Outflow};
 use crate::state::{NodeHandle, Server};
 use anyhow::{Result, ensure};
-use rustix::fs::{FallocateFlags, fallocate};
-use rustix::io::Errno;
+use rustix::fs::FallocateFlags;
 use std::fs::File;
 use std::io::{self, BufWriter};
 use std::sync::Arc;
@@ -29,6 +28,8 @@ const RESERVE_BYTES: u64 = 8 << 20;
 pub(crate) const LOG_ROOM_BYTES: u64 = 2 * RESERVE_BYTES;
 /// A rewrite syncs after this many bytes, as the syncs of the old file may have to wait for its pages.
 const STEP_BYTES: u64 = 16 << 20;
+/// The file is removed from the page cache whenever so many more bytes are synced.
+const CACHED_BYTES: u64 = 1 << 20;
 
 /// The store has begun anew, and needs another file.
 #[derive(Debug)]
@@ -90,7 +91,7 @@ pub(super) fn close(node: &NodeHandle, rounds: Rounds) -> Result<()> {
 impl LogFile {
     fn new(node: &NodeHandle, file: File, writer: Writer<BufWriter<File>>, log: u64) -> Self {
         LogFile {
-            journal: journal::Reader::new(node.store.clone(), SlotSet::all()),
+            journal: journal::Reader::for_file(node.store.clone(), SlotSet::all()),
             block: Vec::new(),
             libraries: None,
             mark: Mark { log, ..Mark::default() },
@@ -112,6 +113,7 @@ impl LogFile {
     pub(super) fn resume(node: &NodeHandle, outflow: &Outflow, rounds: Rounds) -> Result<Self> {
         let (file, writer) = reopen(node, &rounds)?;
         let mut log = LogFile::new(node, file, writer, rounds.last.log);
+        watermark::lower(&directory::of(node)?.join(LOG), log.journal.now_ms());
         log.journal.refill(0);
         log.journal.mark_changes(outflow.rounds.clone());
         changes(&node.server, &mut log.libraries);
@@ -216,9 +218,16 @@ impl LogFile {
             self.writer.piece(*subject, &[])?;
         }
         let budget = &node.store.budget;
-        (self.mark.used_memory, self.mark.maxmemory) = (budget.used() as u64, budget.limit());
-        (self.mark.unix_ms, self.mark.synced) = (node.server.now_us() / 1000, self.synced_bytes);
+        (self.mark.used_memory, self.mark.maxmemory) =
+            (budget.used() as u64, budget.limit_in_force());
+        (self.mark.unix_ms, self.mark.synced) = (self.journal.now_ms(), self.synced_bytes);
         self.writer.mark(self.mark)?;
+        // Under `appendfsync no`, nothing else removes the file from the page cache.
+        if self.bytes() >= self.synced_bytes + STEP_BYTES
+            && self.bytes() / STEP_BYTES != self.marked_bytes / STEP_BYTES
+        {
+            uncache(&self.file);
+        }
         if !self.is_marked() {
             self.base_bytes = self.bytes();
         }
@@ -234,6 +243,9 @@ impl LogFile {
             // The next process would take what is only in the page cache for durable.
             drop(self.file.set_len(self.synced_bytes));
         })?;
+        if self.bytes() / CACHED_BYTES != self.synced_bytes / CACHED_BYTES {
+            uncache(&self.file);
+        }
         self.synced_bytes = self.bytes();
         Ok(())
     }
@@ -252,10 +264,8 @@ impl LogFile {
     /// Fails if the disk has no room for the reserve.
     pub(super) fn reserve(&mut self) -> io::Result<()> {
         if self.reserved_bytes < self.bytes() + RESERVE_BYTES {
-            match fallocate(&self.file, FallocateFlags::KEEP_SIZE, self.bytes(), LOG_ROOM_BYTES) {
-                Ok(()) | Err(Errno::OPNOTSUPP) => {}
-                Err(error) => return Err(error.into()),
-            }
+            let room = self.bytes()..self.bytes() + LOG_ROOM_BYTES;
+            allocate(&self.file, FallocateFlags::KEEP_SIZE, room)?;
             self.reserved_bytes = self.bytes() + LOG_ROOM_BYTES;
         }
         Ok(())

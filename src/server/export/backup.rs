@@ -17,6 +17,7 @@ use crate::persistence::backup::{BackupWriter, Header};
 use crate::resp::ErrorCode;
 use crate::slot::{SLOTS, SlotSet};
 use crate::state::{Client, NodeState, Server};
+use crate::stats::unix_us;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::io::{self, Write};
 use std::ops::Range;
@@ -95,7 +96,7 @@ impl<'a> Local<'a> {
         let mut slots = SlotSet::default();
         slots.insert(asked);
         let slots = served(server)?.unwrap_or(slots);
-        let journal = journal::Reader::new(node.store.clone(), slots.clone());
+        let journal = journal::Reader::for_file(node.store.clone(), slots.clone());
         Ok(Local { server, node, client, slots, journal, id: fastrand::u64(..) })
     }
 
@@ -298,7 +299,7 @@ impl Write for Replies<'_> {
 }
 
 fn send(server: &Server, outlet: &mut Outlet, nodes: &mut [impl Node]) -> Result<()> {
-    let now = || server.now_us() / 1000;
+    let now = || unix_us() / 1000;
     let indexes = server.metadata.current().indexes.clone();
     let (mut header, mut slots) =
         (Header { unix_ms: now(), users: server.users.text(), indexes, ..Header::default() }, 0);

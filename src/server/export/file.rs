@@ -8,6 +8,7 @@ use super::outlet::{Check, Outlet};
 use crate::command::{Export, Exported, Framing};
 use crate::dump::rdb_writer::{self, Checksum, Dialect, FieldTtls, PART_BYTES};
 use crate::state::Server;
+use crate::stats::unix_us;
 use anyhow::{Result, ensure};
 use std::io::Write;
 use std::time::Duration;
@@ -123,7 +124,7 @@ impl File {
             ..Exported::default()
         };
         let codes = libraries.iter().map(|library| &library.code[..]);
-        self.buffer = rdb_writer::header(field_ttls, server.now_us() / 1_000_000, codes);
+        self.buffer = rdb_writer::header(field_ttls, unix_us() / 1_000_000, codes);
         for db in (0..databases).filter(|_| has_keys) {
             self.next_db = Some(db);
             source.write(db, self)?;

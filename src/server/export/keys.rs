@@ -7,6 +7,7 @@ use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::{Dialect, PART_BYTES, Record};
 use crate::slot::{SLOTS, SlotSet};
 use crate::state::Server;
+use crate::stats::clock::stepped_ms;
 use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, Keyspace, ScanCursor, SlotCursor, Store};
 use anyhow::{Context, Result, ensure};
 use std::ops::Range;
@@ -156,8 +157,8 @@ impl Batch {
     }
 
     fn write(&mut self, dialect: Dialect, sink: &mut impl Sink) -> Result<()> {
-        for record in self.records.drain(..).map(Record::open).filter(|record| !record.is_vacant())
-        {
+        let records = self.records.drain(..).map(|record| record.open(stepped_ms()));
+        for record in records.filter(|record| !record.is_vacant()) {
             let mut written = Ok(());
             let format_matters = record.write(dialect, &mut self.buffer, |part| {
                 if written.is_ok() {

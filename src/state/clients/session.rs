@@ -14,7 +14,7 @@ use crate::state::auth::logins::FAILURES_MAX;
 use crate::state::{
     Caching, Client, LeaseGate, NodeState, Queue, Server, Subscriptions, Topic, User, Watching,
 };
-use crate::stats::now_us;
+use crate::stats::unix_us;
 use exposure::Exposure;
 use order::{InFlight, Trial};
 use std::ops::RangeInclusive;
@@ -601,13 +601,13 @@ impl Server {
             // The script has taken a link, and its handler shows the request only to the monitors of its node.
             return self.show_from(&session.client.addr, session.db(), spec, args);
         }
-        monitors.show((&session.client, session.db()), spec, args, now_us);
+        monitors.show((&session.client, session.db()), spec, args, unix_us);
     }
 
     /// Shows a command to monitors. `from` is the address of a client that runs a script, or "lua" for the script.
     pub(crate) fn show_from(&self, from: &str, db: u8, spec: &Spec, args: Args<'_>) {
         if !self.monitors.is_empty() {
-            self.monitors.show_from((from, db), spec, args, now_us);
+            self.monitors.show_from((from, db), spec, args, unix_us);
         }
     }
 }

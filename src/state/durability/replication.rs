@@ -352,6 +352,10 @@ impl Replication {
         self.state.lock().shift_ms
     }
 
+    pub(crate) fn set_shift(&self, shift_ms: i64) {
+        self.state.lock().shift_ms = shift_ms;
+    }
+
     pub(crate) fn is_receiving(&self, stream: u64) -> bool {
         self.state.lock().has(stream)
     }

@@ -183,7 +183,7 @@ impl Keyspace<'_> {
     ) -> Result<Option<T>, Error> {
         let (store, hash, db, now) = self.prepare(key);
         let budget = &store.budget;
-        let (crowded, keeps_expired) = (store.pool.is_crowded(), self.keeps_expired_fields);
+        let (crowded, keeps_expired) = (store.pool.is_crowded(), self.is_replaying);
         let shard = self.shard(hash);
         if crowded {
             shard.reclaim_runs(now, budget);

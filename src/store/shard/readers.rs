@@ -26,7 +26,7 @@ pub(in crate::store) struct Followers {
     pub(in crate::store) watched: Watched,
     pub(in crate::store) journal: Taps,
     tracked: Tracked,
-    /// The memory of `tracked` that is charged to the budget, in bytes.
+    /// The memory of `tracked`, in bytes.
     pub(super) bytes: usize,
     /// The number of clients that had stopped tracking when the last complete search for them began, and when the
     /// current one did.
@@ -96,6 +96,7 @@ impl Followers {
         let counts = |tracked: &Tracked| [tracked.keys(), tracked.readers()];
         let before = counts(&self.tracked);
         change(&mut self.tracked);
+        self.bytes = self.tracked.bytes();
         let after = counts(&self.tracked);
         for ((total, before), after) in parts.events.tracked.iter().zip(before).zip(after) {
             // A decrease wraps around, which is a subtraction.
@@ -140,22 +141,13 @@ impl Shard {
         let is_there = self.index.find(hash, |handle| self.entries.key(handle) == key);
         let absent = Some(key).filter(|_| is_there.is_none());
         self.followers.change(&self.parts, |tracked| tracked.add(hash, reader, absent));
-        self.charge_readers(budget);
-    }
-
-    /// Charges the budget for the tracked keys.
-    fn charge_readers(&mut self, budget: &Budget) {
-        let bytes = self.followers.tracked.bytes();
-        if bytes != self.followers.bytes {
-            self.followers.bytes = bytes;
-            self.charge(budget);
-        }
+        self.charge(budget);
     }
 
     /// Stops tracking all keys, as any may have changed, and notifies every client that tracks keys.
     pub(super) fn forget_readers(&mut self, budget: &Budget) {
         self.followers.change(&self.parts, |tracked| *tracked = Tracked::default());
-        self.charge_readers(budget);
+        self.charge(budget);
         self.parts.events.flushed();
     }
 
@@ -167,7 +159,7 @@ impl Shard {
             if self.followers.tracked.readers() > 0 {
                 self.followers.change(&self.parts, |tracked| *tracked = Tracked::default());
             }
-            self.charge_readers(budget);
+            self.charge(budget);
             return false;
         }
         let Some(listener) = events.listener() else { return false };
@@ -187,7 +179,7 @@ impl Shard {
         }
         let more = self.forget_excess(&events, listener, budget.limit());
         self.followers.tracked.shrink();
-        self.charge_readers(budget);
+        self.charge(budget);
         more
     }
 

@@ -1,16 +1,17 @@
 //! Append-only files as the source. Their keys are known only at the end, so their commands run on a store of the
 //! importer first. A damaged file therefore changes nothing, and its FLUSHALL cannot remove keys of the target.
 
-use super::indexes;
+use super::documents;
+use super::indexes::Change;
 use super::input::{Input, open};
 use super::propagated::{self, number};
 use super::scratch::Scratch;
 use super::sink::{Node, Sink};
 use super::skipped::name_key;
-use crate::command::{Across, Found, Group, flag, renames};
+use crate::command::{Across, Found, Group, renames};
 use crate::config::{format_size, read_text};
 use crate::dump::aof::{Truncated, is_manifest, listed, read_commands};
-use crate::dump::rdb::{Key, Reader, Record};
+use crate::dump::rdb::{Key, Origin, Reader, Record};
 use crate::persistence::Take;
 use crate::resp::renames::RENAMES;
 use crate::resp::{Args, ArgsBuf};
@@ -101,12 +102,13 @@ struct State {
     /// No command has followed a base.
     is_bare_base: bool,
     has_indexes: bool,
+    origin: Origin,
 }
 
 impl State {
     fn new(total: Option<u64>) -> Self {
-        let (scratch, missing) = Default::default();
-        State { scratch, missing, done: 0, total, is_bare_base: false, has_indexes: false }
+        let (scratch, missing, origin) = Default::default();
+        State { scratch, missing, done: 0, total, is_bare_base: false, has_indexes: false, origin }
     }
 
     fn read(&mut self, mut input: Input, is_last: bool, sink: &mut dyn Sink) -> Result<()> {
@@ -192,6 +194,7 @@ impl State {
             }
             Record::Library(code) => _ = self.scratch.call(0, &[b"FUNCTION", b"LOAD", &code])?,
             Record::Preamble { is_base } => self.is_bare_base = is_base,
+            Record::Origin(origin) => self.origin = origin,
             other => sink.add(other)?,
         }
         Ok(())
@@ -205,9 +208,9 @@ impl State {
             !args.is(0, "EVAL") && !args.is(0, "EVALSHA"),
             "it has a script instead of its writes: run BGREWRITEAOF"
         );
-        if indexes::is_creation(args) || indexes::is_drop(args) {
+        if let Some(change) = Change::of(args) {
             ensure!(
-                !args.is(2, "DD"),
+                change != Change::DropWithKeys,
                 "it has FT.DROPINDEX instead of the deleted keys: run BGREWRITEAOF"
             );
             self.has_indexes = true;
@@ -220,7 +223,7 @@ impl State {
         };
         let Some(key) = found.row.keys.first(args) else { return self.apply_to_all(db, args) };
         let written = || found.row.written_keys(args);
-        let to = destination(found, args).unwrap_or(db);
+        let to = propagated::destination(found, args).unwrap_or(db);
         if let Some(missing) = self.missing.get_mut(&db).filter(|_| replaces_keys(found, args)) {
             written().for_each(|key| _ = missing.remove(key));
         }
@@ -233,11 +236,11 @@ impl State {
             Some(why) => why.clone(),
             None => {
                 self.scratch.now = self.time_of(db, found, args, key);
-                match self.scratch.call(db, &args.from(0).collect::<Vec<_>>()) {
-                    Ok(_) => return Ok(()),
+                match documents::repeat(&mut self.scratch, self.origin, db, found, args) {
+                    Ok(()) => return Ok(()),
                     Err(error) if propagated::is_harmless(&error.to_string()) => return Ok(()),
-                    // A source records only what has succeeded, so Larder lacks an option.
-                    Err(error) => format!("a write by {} that fails here ({error})", name()),
+                    // A source records only what has succeeded, so Larder lacks an option, or has other rules.
+                    Err(error) => format!("a write by {} that it cannot repeat ({error})", name()),
                 }
             }
         };
@@ -312,23 +315,11 @@ impl State {
     }
 }
 
-/// Returns the other database that MOVE or COPY names.
-fn destination(found: Found, args: Args<'_>) -> Option<u64> {
-    if !found.row.has(flag::NAMES_DB) {
-        return None;
-    }
-    let at = if found.full_name == "move" {
-        1
-    } else {
-        (3..args.len()).rfind(|&at| args.is(at, "DB"))?
-    };
-    number(args, at + 1)
-}
-
 /// Returns whether the result of a write does not depend on what its keys had.
 fn replaces_keys(found: Found, args: Args<'_>) -> bool {
     match found.full_name {
         "del" | "unlink" | "mset" | "restore" => true,
+        "json.del" | "json.forget" => matches!(args.get(2), None | Some(b"$" | b".")),
         "set" => args.len() == 3 || args.len() == 5 && args.is(3, "PXAT"),
         _ => false,
     }

@@ -7,7 +7,7 @@ use crate::client::outcome::remark;
 use crate::logging::print_line;
 use crate::persistence::excerpt::{Excerpt, Extent, Flush, History};
 use crate::slot::SLOTS;
-use crate::stats::now_us;
+use crate::stats::unix_us;
 
 /// So many of the last flushes of a log are listed.
 const FLUSHES_MAX: usize = 20;
@@ -21,7 +21,7 @@ pub(super) fn exact(unix_ms: u64) -> String {
 
 /// Formats a time in seconds, with its age.
 pub(super) fn moment(unix_ms: u64) -> String {
-    let age = duration((now_us() / 1000).saturating_sub(unix_ms) / 1000);
+    let age = duration((unix_us() / 1000).saturating_sub(unix_ms) / 1000);
     format!("{}, {age} ago", exact(unix_ms / 1000 * 1000))
 }
 

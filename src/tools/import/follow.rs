@@ -2,6 +2,7 @@
 
 use super::loader::{Loader, counted};
 use super::position::{self, Position, Role};
+use super::refetch::Refetch;
 use super::replay::Replay;
 use super::replica::{self, Feed};
 use super::spool::Spool;
@@ -9,7 +10,7 @@ use super::target::OWN_TIME;
 use super::wire::{Wire, items, open_source, patience, text};
 use crate::client::ClientOptions;
 use crate::client::human::bytes;
-use crate::dump::rdb::{Reader, Record};
+use crate::dump::rdb::{Origin, Reader, Record};
 use crate::extensions::bloom::Shape;
 use crate::resp::{Decoder, Limits};
 use anyhow::{Context, Result, anyhow, bail};
@@ -42,19 +43,22 @@ pub(super) fn follow(source: &ClientOptions, loader: &mut Loader) -> Result<()> 
     let feed = start(source, loader, true)?;
     let positions = position::watch(source)?;
     loader.target.skipped.keys = Some(BTreeMap::new());
-    let (mut input, db) = load(&feed, loader, true)?;
+    let Loaded { mut input, db, origin } = load(&feed, loader, true)?;
     let signalled = catch_signals()?;
     loader.progress.print(&loader.summary());
     loader.progress.print(&format!(
         "Following {}. To finish, stop the writes there, and press Ctrl-C.",
         source.addr
     ));
-    let mut follower = Follower::new(&feed, loader);
-    follower.replay.db = db;
+    loader.target.rejected = Some(Vec::new());
+    let refetch = Refetch::new(source, feed.applied.load(Relaxed));
+    let mut follower = Follower::new(&feed, loader, Replay::new(db, origin, refetch));
     loop {
-        if !input.buffer().is_empty() || feed.spool.wait(IDLE) {
+        let idle = if follower.may_fetch() { Duration::ZERO } else { IDLE };
+        if !input.buffer().is_empty() || feed.spool.wait(idle) {
             follower.apply(&mut input)?;
         }
+        follower.fetch()?;
         for position in positions.try_iter() {
             check_role(source, position.role)?;
             follower.note(position);
@@ -116,22 +120,27 @@ fn check_role(source: &ClientOptions, role: Role) -> Result<()> {
     Ok(())
 }
 
-/// Loads the snapshot. Returns the commands that follow it, and their database until they select one.
-fn load<'a>(
-    feed: &'a Feed,
-    loader: &mut Loader,
-    follows: bool,
-) -> Result<(BufReader<&'a Spool>, u64)> {
+/// What follows a snapshot.
+struct Loaded<'a> {
+    /// The commands, and their database until they select one.
+    input: BufReader<&'a Spool>,
+    db: u64,
+    origin: Origin,
+}
+
+/// Loads the snapshot.
+fn load<'a>(feed: &'a Feed, loader: &mut Loader, follows: bool) -> Result<Loaded<'a>> {
     const CONTEXT: &str = "cannot read the snapshot";
     let mut input = BufReader::with_capacity(256 << 10, &feed.spool);
     let mut reader = Reader::new(&mut input).context(CONTEXT)?;
-    let mut db = 0;
+    let (mut db, mut origin) = (0, Origin::Unknown);
     while let Some(record) = reader.next().context(CONTEXT)? {
         match record {
             Record::Time(time) if follows => {
                 loader.target.time = time.saturating_sub(SNAPSHOT_MARGIN_MS).max(1);
             }
             Record::Selected(selected) => db = selected,
+            Record::Origin(writer) => origin = writer,
             _ => {}
         }
         loader.report(reader.position(), feed.snapshot_bytes.get().copied());
@@ -146,7 +155,7 @@ fn load<'a>(
         bail!("the source cannot be followed: its snapshot does not say when it was made");
     }
     loader.target.settle()?;
-    Ok((input, db))
+    Ok(Loaded { input, db, origin })
 }
 
 struct Follower<'a> {
@@ -174,11 +183,11 @@ struct Follower<'a> {
 }
 
 impl<'a> Follower<'a> {
-    fn new(feed: &'a Feed, loader: &'a mut Loader) -> Self {
+    fn new(feed: &'a Feed, loader: &'a mut Loader, replay: Replay) -> Self {
         Follower {
             feed,
             loader,
-            replay: Replay::default(),
+            replay,
             decoder: Decoder::default(),
             unread: BytesMut::new(),
             offset: feed.applied.load(Relaxed),
@@ -217,9 +226,40 @@ impl<'a> Follower<'a> {
             self.decoder.forget();
             self.unread.advance(decoded.length);
             self.offset += decoded.length as u64;
+            self.store_fetched()?;
         }
-        self.loader.target.settle()?;
-        self.feed.applied.store(self.offset, Relaxed);
+        self.settle()
+    }
+
+    /// Waits for the target, and lets the source know how far that has all writes.
+    fn settle(&mut self) -> Result<()> {
+        self.replay.settle(&mut self.loader.target)?;
+        self.replay.refetch.confirmed = self.offset;
+        self.feed.applied.store(self.replay.refetch.complete(), Relaxed);
+        Ok(())
+    }
+
+    /// Until a broken connection is resumed, the source's offset may be one of another history.
+    fn may_fetch(&self) -> bool {
+        self.replay.refetch.is_due() && !self.feed.is_broken.load(Relaxed)
+    }
+
+    /// Fetches some stale keys.
+    fn fetch(&mut self) -> Result<()> {
+        if self.may_fetch() {
+            self.replay.refetch.fetch()?;
+            self.store_fetched()?;
+            self.settle()?;
+        }
+        Ok(())
+    }
+
+    fn store_fetched(&mut self) -> Result<()> {
+        if self.replay.refetch.is_ready(self.offset) {
+            // The rejection of an earlier command must not arrive after the value that includes its write.
+            self.replay.settle(&mut self.loader.target)?;
+            self.replay.refetch.store(self.loader)?;
+        }
         Ok(())
     }
 
@@ -252,7 +292,9 @@ impl<'a> Follower<'a> {
         }
         self.loader.target.ping()?;
         let latest = self.ahead.back().map_or(0, |(offset, _)| *offset);
-        let behind = latest.max(self.feed.received.load(Relaxed)).saturating_sub(self.offset);
+        let behind = latest
+            .max(self.feed.received.load(Relaxed))
+            .saturating_sub(self.replay.refetch.complete());
         let lag = if self.feed.is_broken.load(Relaxed) || self.heard.elapsed().as_secs() >= 2 {
             "unknown: the source does not answer".to_owned()
         } else if self.role == Role::CutOff {
@@ -304,7 +346,7 @@ impl<'a> Follower<'a> {
         if self.replay.updates > updates {
             bail!("{addr} is still written to, so the writes after offset {offset} are missing");
         }
-        if self.equal_at < since + QUIET {
+        if self.equal_at < since + QUIET || !self.replay.refetch.is_empty() {
             return Ok(false);
         }
         let writes = counted(self.replay.writes, "write");

@@ -9,14 +9,44 @@ use crate::client::reply::Reply;
 use crate::resp::Args;
 use anyhow::{Result, bail, ensure};
 
-/// Returns whether a command of a replication stream or an append-only file creates an index.
-pub(super) fn is_creation(args: Args<'_>) -> bool {
-    args.len() > 1 && (args.is(0, "FT._CREATEIFNX") || args.is(0, "FT.CREATE"))
+/// The default of Valkey, which is about what Larder splits text at.
+const VALKEY_PUNCTUATION: &str = ",.<>{}[]\"':;!@#$%^&*()-+=~/\\|?";
+
+/// What a command of a replication stream or an append-only file does to indexes.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Change {
+    Create,
+    Drop,
+    DropWithKeys,
+    /// It adds fields to the index that it names.
+    Alter,
+    /// It has a definition in a format of the source.
+    Opaque,
+    /// It adds this, which Larder lacks.
+    Unsupported(&'static str),
+    /// No query that Larder supports depends on it.
+    Irrelevant,
 }
 
-/// Returns whether such a command drops one.
-pub(super) fn is_drop(args: Args<'_>) -> bool {
-    args.len() > 1 && (args.is(0, "FT._DROPINDEXIFX") || args.is(0, "FT.DROPINDEX"))
+impl Change {
+    pub(super) fn of(args: Args<'_>) -> Option<Self> {
+        let name =
+            args.get(0).filter(|name| name.len() < 32 && args.len() > 1)?.to_ascii_uppercase();
+        // Redis 8 propagates the internal commands of its shards, which begin with an underscore.
+        let name = name.strip_prefix(b"_").unwrap_or(&name).strip_prefix(b"FT.")?;
+        Some(match name {
+            b"CREATE" | b"_CREATEIFNX" => Change::Create,
+            b"DROPINDEX" | b"_DROPINDEXIFX" if args.is(2, "DD") => Change::DropWithKeys,
+            b"DROP" | b"_DROPIFX" if args.len() == 2 => Change::DropWithKeys,
+            b"DROPINDEX" | b"_DROPINDEXIFX" | b"DROP" | b"_DROPIFX" => Change::Drop,
+            b"ALTER" | b"_ALTERIFNX" => Change::Alter,
+            b"_RESTOREIFNX" | b"INTERNAL_UPDATE" => Change::Opaque,
+            b"ALIASADD" | b"_ALIASADDIFNX" | b"ALIASUPDATE" => Change::Unsupported("an alias"),
+            b"SYNUPDATE" => Change::Unsupported("synonyms"),
+            b"ALIASDEL" | b"_ALIASDELIFX" | b"DICTADD" | b"DICTDEL" => Change::Irrelevant,
+            _ => return None,
+        })
+    }
 }
 
 /// Creates an index. `arguments` are those of FT.CREATE after the name.
@@ -44,31 +74,34 @@ pub(super) fn create(
     Ok(())
 }
 
-/// Applies a command for which [`is_drop`] holds.
-pub(super) fn remove(target: &mut Target, args: Args<'_>) -> Result<()> {
-    let name = args.at(1).escape_ascii();
-    // Not every source passes these deletions on, and only the importer may write to the target.
-    while args.is(2, "DD") {
+/// Deletes the keys of an index. Not every source passes these deletions on, and only the importer may write to the target.
+pub(super) fn delete_keys(target: &mut Target, index: &[u8]) -> Result<()> {
+    loop {
         let page =
-            ask(target, &[b"FT.SEARCH", args.at(1), b"*", b"NOCONTENT", b"LIMIT", b"0", b"10000"])?;
+            ask(target, &[b"FT.SEARCH", index, b"*", b"NOCONTENT", b"LIMIT", b"0", b"10000"])?;
         ensure!(
             !page.is_error(),
-            "cannot delete the keys of the index \"{name}\": {}",
+            "cannot delete the keys of the index \"{}\": {}",
+            index.escape_ascii(),
             text(&page)
         );
-        let [_, keys @ ..] = items(&page) else { break };
+        let [_, keys @ ..] = items(&page) else { return Ok(()) };
         if keys.is_empty() {
-            break;
+            return Ok(());
         }
         keys.iter()
             .filter_map(Reply::text)
-            .try_for_each(|key| target.apply(Some("unlink"), (0, key), &[b"UNLINK", key]))?;
+            .try_for_each(|key| target.apply(None, (0, key), &[b"UNLINK", key]))?;
     }
-    let reply = ask(target, &[b"FT.DROPINDEX", args.at(1)])?;
+}
+
+/// Drops an index, if the target has it.
+pub(super) fn remove(target: &mut Target, index: &[u8]) -> Result<()> {
+    let reply = ask(target, &[b"FT.DROPINDEX", index])?;
     let error = text(&reply);
     let is_gone =
         !reply.is_error() || error.contains("not found") || error.contains("search needs");
-    ensure!(is_gone, "cannot drop the index \"{name}\": {error}");
+    ensure!(is_gone, "cannot drop the index \"{}\": {error}", index.escape_ascii());
     Ok(())
 }
 
@@ -77,9 +110,16 @@ fn ask(target: &mut Target, words: &[&[u8]]) -> Result<Reply> {
     target.ask(words)
 }
 
-/// Creates all indexes of a running source.
-pub(super) fn copy(source: &mut Wire, target: &mut Target) -> Result<()> {
-    let names = source.ask("FT._LIST")?;
+/// An index of a running source.
+pub(super) struct Definition {
+    pub(super) name: Vec<u8>,
+    /// Those of FT.CREATE after the name.
+    pub(super) arguments: Vec<String>,
+}
+
+/// Reads all indexes of a running source.
+pub(super) fn read(source: &mut Wire) -> Result<Vec<Definition>> {
+    let (names, mut all) = (source.ask("FT._LIST")?, Vec::new());
     if text(&names).starts_with("NOPERM") {
         remark("Search indexes are not copied: the source's user needs +ft._list +ft.info.");
     }
@@ -92,9 +132,9 @@ pub(super) fn copy(source: &mut Wire, target: &mut Target) -> Result<()> {
             name.escape_ascii(),
             text(&info)
         );
-        create(target, name, &definition(items(&info)))?;
+        all.push(Definition { name: name.to_vec(), arguments: definition(items(&info)) });
     }
-    Ok(())
+    Ok(all)
 }
 
 fn word(reply: &Reply) -> String {
@@ -114,8 +154,13 @@ fn definition(info: &[Reply]) -> Vec<String> {
             "index_definition" => options.extend(definition(items(value))),
             "index_options" => options.extend(words()),
             "prefixes" => options.extend(counted("PREFIX", words())),
-            "stopwords_list" => options.extend(counted("STOPWORDS", words())),
+            "stopwords_list" | "stop_words" => options.extend(counted("STOPWORDS", words())),
             "key_type" => options.extend(["ON".to_owned(), word(value)]),
+            "punctuation" if text(value) != VALKEY_PUNCTUATION => {
+                options.extend(["PUNCTUATION".to_owned(), text(value)]);
+            }
+            // Valkey lists this option even if it is not set.
+            "score_field" if text(value).is_empty() => {}
             name @ ("default_score" | "default_language" | "filter" | "language_field"
             | "score_field" | "payload_field") => {
                 options.extend([name.trim_start_matches("default_").to_owned(), word(value)]);
@@ -129,28 +174,42 @@ fn definition(info: &[Reply]) -> Vec<String> {
     [options, schema].concat()
 }
 
+/// Returns the words of a reply, with those of nested arrays. Valkey has the parameters of a vector in such arrays.
+fn flattened(reply: &Reply) -> Vec<String> {
+    match reply {
+        Reply::Array(items) => items.iter().flat_map(flattened).collect(),
+        _ => vec![word(reply)],
+    }
+}
+
 fn field(attribute: &Reply) -> Vec<String> {
     let (mut words, mut vector, mut flags) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut rest, mut algorithm) = (items(attribute).iter().map(word), None);
+    let (mut rest, mut algorithm) = (flattened(attribute).into_iter().peekable(), None);
     while let Some(name) = rest.next() {
-        let mut value = || rest.next().unwrap_or_default();
         match name.as_str() {
-            "identifier" | "type" => words.push(value()),
-            "attribute" => words.extend(["AS".to_owned(), value()]),
+            "identifier" | "type" => words.extend(rest.next()),
+            "attribute" => words.extend(["AS".to_owned()].into_iter().chain(rest.next())),
             // The tags of a document have no separator by default.
-            "SEPARATOR" => words.extend(
-                Some(value())
-                    .filter(|it| !it.is_empty())
-                    .map(|it| [name, it])
-                    .into_iter()
-                    .flatten(),
-            ),
-            "algorithm" => algorithm = Some(value()),
-            "data_type" => vector.extend(["TYPE".to_owned(), value()]),
-            "dim" | "distance_metric" | "M" | "ef_construction" | "ef_runtime" => {
-                vector.extend([name, value()])
+            "SEPARATOR" | "WEIGHT" => {
+                let value = rest.next().filter(|it| !it.is_empty());
+                words.extend(value.into_iter().flat_map(|value| [name.clone(), value]));
             }
-            _ => flags.push(name),
+            "algorithm" => {
+                rest.next_if_eq("name");
+                algorithm = rest.next();
+            }
+            "data_type" => vector.extend(["TYPE".to_owned()].into_iter().chain(rest.next())),
+            "dim" | "dimensions" => {
+                vector.extend(["DIM".to_owned()].into_iter().chain(rest.next()))
+            }
+            "distance_metric" | "M" | "m" | "ef_construction" | "ef_runtime" => {
+                vector.extend([name].into_iter().chain(rest.next()));
+            }
+            // The remaining words are those of Valkey, which also lists statistics, and flags that are off.
+            "index" => {}
+            "size" | "capacity" | "block_size" | "user_indexed_memory" => _ = rest.next(),
+            _ if rest.next_if(|it| it == "0" || it == "1").is_some_and(|it| it == "0") => {}
+            _ => flags.push(name.replace('_', "")),
         }
     }
     [words, algorithm.map(|it| counted(&it, vector)).unwrap_or_default(), flags].concat()

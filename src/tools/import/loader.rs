@@ -80,7 +80,8 @@ impl Loader {
 
     pub(super) fn copy_indexes(&mut self, source: &mut Wire) -> Result<()> {
         self.has_handled_indexes = true;
-        indexes::copy(source, &mut self.target)
+        let all = indexes::read(source)?;
+        all.iter().try_for_each(|it| indexes::create(&mut self.target, &it.name, &it.arguments))
     }
 
     fn has_expired(&self, record: &Record) -> bool {

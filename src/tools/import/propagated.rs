@@ -44,6 +44,19 @@ pub(super) fn number(args: Args<'_>, at: usize) -> Option<u64> {
     u64::try_from(parse_int(args.get(at)?)?).ok()
 }
 
+/// Returns the other database that MOVE or COPY names.
+pub(super) fn destination(found: Found, args: Args<'_>) -> Option<u64> {
+    if !found.row.has(flag::NAMES_DB) {
+        return None;
+    }
+    let at = if found.full_name == "move" {
+        1
+    } else {
+        (3..args.len()).rfind(|&at| args.is(at, "DB"))?
+    };
+    number(args, at + 1)
+}
+
 /// Returns a command in the form that clients may use, if it has another.
 pub(super) fn ordinary(args: Args<'_>) -> Option<ArgsBuf> {
     let is_any = |names: &[&str]| names.iter().any(|name| args.is(0, name));

@@ -1,58 +1,71 @@
 //! Applies the commands that a source sends to its replicas.
 
+use super::indexes::{self, Change};
 use super::propagated::{self, number};
+use super::refetch::{Name, Refetch};
 use super::scratch::Scratch;
 use super::skipped::name_key;
 use super::target::Target;
-use super::{across, indexes};
-use crate::command::{Action, Found};
+use super::{across, documents};
+use crate::command::{Across, Action, Found};
+use crate::dump::rdb::Origin;
 use crate::resp::{Args, ArgsBuf};
 use crate::slot::slot_of;
 use anyhow::{Context, Result, bail};
 use smallvec::SmallVec;
 
-#[derive(Default)]
 pub(super) struct Replay {
-    pub(super) db: u64,
+    db: u64,
+    origin: Origin,
     scratch: Scratch,
+    pub(super) refetch: Refetch,
+    /// The keys whose unconfirmed commands involve other keys. If the target rejects any command, they may be wrong.
+    derived: Vec<Name>,
     pub(super) writes: u64,
     /// The number of writes that cannot be due to expiry.
     pub(super) updates: u64,
 }
 
 impl Replay {
+    pub(super) fn new(db: u64, origin: Origin, refetch: Refetch) -> Self {
+        let (scratch, derived) = Default::default();
+        Replay { db, origin, scratch, refetch, derived, writes: 0, updates: 0 }
+    }
+
+    /// Waits until the target has executed all commands. The keys of those that it has rejected become stale.
+    pub(super) fn settle(&mut self, target: &mut Target) -> Result<()> {
+        target.settle()?;
+        let rejected = target.rejected.replace(Vec::new()).unwrap_or_default();
+        let derived = self.derived.drain(..).filter(|_| !rejected.is_empty());
+        derived.chain(rejected.iter().cloned()).for_each(|name| self.refetch.add(name));
+        Ok(())
+    }
+
     pub(super) fn apply(&mut self, target: &mut Target, args: Args<'_>) -> Result<()> {
         if !propagated::is_write(&mut self.db, args)? {
             return Ok(());
         }
-        if indexes::is_creation(args) {
-            return indexes::create(target, args.at(1), &Vec::from_iter(args.from(2)));
-        } else if indexes::is_drop(args) {
-            return indexes::remove(target, args);
+        if let Some(change) = Change::of(args) {
+            return self.change_indexes(target, change, args);
         }
         let ordinary = propagated::ordinary(args);
         let args = ordinary.as_ref().map_or(args, ArgsBuf::args);
-        let name = || propagated::name(args);
-        let Some(found) = propagated::find(args) else {
-            let command = propagated::name_with_key(self.db, args);
-            bail!("the source has run {command}, which Larder does not support");
-        };
+        let (name, found) = (|| propagated::name(args), propagated::find(args));
         self.writes += 1;
-        self.updates += u64::from(!matches!(found.full_name, "del" | "unlink" | "hdel"));
+        self.updates +=
+            u64::from(found.is_none_or(|it| !matches!(it.full_name, "del" | "unlink" | "hdel")));
+        let Some(found) = found else { return self.note_unknown(target, args) };
         let words: SmallVec<[&[u8]; 8]> = args.from(0).collect();
         let Some(key) = found.row.keys.first(args) else {
+            self.settle(target)?;
             return self
                 .apply_to_all(target, args, &words)
                 .with_context(|| format!("cannot apply {}", name()));
         };
         if let Some(key) = self.missing_key(target, found, args) {
-            bail!(
-                "the source has run {} on {}, which Larder cannot hold",
-                name(),
-                name_key(self.db, key)
-            );
+            return self.refuse(args, key);
         }
-        if self.db >= target.databases {
+        if self.db >= target.databases || self.is_left_to_refetch(found, args) {
             return Ok(());
         }
         if !fits(target, found, args, key) {
@@ -65,10 +78,85 @@ impl Replay {
         }
         let applied = target.apply(Some(found.full_name), (self.db, key), &words);
         target.time = time;
+        if documents::clears_ttl(self.origin, found, args) {
+            target.apply(Some(found.full_name), (self.db, key), &[b"PERSIST", key])?;
+        }
         applied
     }
 
-    fn apply_to_all(&self, target: &mut Target, args: Args<'_>, words: &[&[u8]]) -> Result<()> {
+    fn refuse(&self, args: Args<'_>, key: &[u8]) -> Result<()> {
+        let (name, key) = (propagated::name(args), name_key(self.db, key));
+        bail!("the source has run {name} on {key}, which Larder cannot hold");
+    }
+
+    /// Makes the keys of a command stale that Larder lacks.
+    fn note_unknown(&mut self, target: &mut Target, args: Args<'_>) -> Result<()> {
+        let keys = self.refetch.keys_of(args)?;
+        if keys.is_empty() {
+            let command = propagated::name_with_key(self.db, args);
+            bail!("the source has run {command}, which Larder does not support");
+        }
+        let skipped = target.skipped.of(self.db);
+        if let Some(key) = skipped.and_then(|skipped| keys.iter().find(|&it| skipped.contains(it)))
+        {
+            return self.refuse(args, key);
+        }
+        keys.iter().for_each(|key| self.refetch.add(Name::new(self.db, key)));
+        Ok(())
+    }
+
+    /// Returns whether a command must not be repeated, and then makes the keys stale that it writes.
+    fn is_left_to_refetch(&mut self, found: Found, args: Args<'_>) -> bool {
+        let (db, other_db) = (self.db, propagated::destination(found, args));
+        let databases = || std::iter::once(db).chain(other_db);
+        let keys = || found.row.keys.positions(args).map(|at| args.at(at));
+        // The patterns of SORT may name any key.
+        let is_sort = matches!(found.across, Across::Sort);
+        let is_left = !documents::is_portable(self.origin, found, args)
+            || is_sort && !self.refetch.is_empty()
+            || databases().any(|db| keys().any(|key| self.refetch.is_stale(db, key)));
+        let written = databases()
+            .flat_map(|db| found.row.written_keys(args).map(move |key| Name::new(db, key)));
+        if is_left {
+            written.for_each(|name| self.refetch.add(name));
+        } else if other_db.is_some() || keys().nth(1).is_some() {
+            self.derived.extend(written);
+        }
+        is_left
+    }
+
+    fn change_indexes(
+        &mut self,
+        target: &mut Target,
+        change: Change,
+        args: Args<'_>,
+    ) -> Result<()> {
+        let name = args.at(1);
+        let subject = format!("{} \"{}\"", propagated::name(args), name.escape_ascii());
+        match change {
+            Change::Create if self.db != 0 => {
+                target.skipped.add(&subject, "an index outside database 0")
+            }
+            Change::Unsupported(what) => target.skipped.add(&subject, what),
+            _ if self.db != 0 && change != Change::Opaque => Ok(()),
+            Change::Create => indexes::create(target, name, &Vec::from_iter(args.from(2))),
+            Change::Drop => indexes::remove(target, name),
+            Change::DropWithKeys => {
+                indexes::delete_keys(target, name).and_then(|()| indexes::remove(target, name))
+            }
+            Change::Alter | Change::Opaque => {
+                let all = self.refetch.with_source(indexes::read)?;
+                for index in all.iter().filter(|it| change == Change::Opaque || it.name == name) {
+                    indexes::remove(target, &index.name)?;
+                    indexes::create(target, &index.name, &index.arguments)?;
+                }
+                Ok(())
+            }
+            Change::Irrelevant => Ok(()),
+        }
+    }
+
+    fn apply_to_all(&mut self, target: &mut Target, args: Args<'_>, words: &[&[u8]]) -> Result<()> {
         let skipped = target.skipped.keys.get_or_insert_default();
         let mut db = 0;
         if args.is(0, "FLUSHALL") {
@@ -79,6 +167,7 @@ impl Replay {
         } else if let (true, Some(a), Some(b)) =
             (args.is(0, "SWAPDB"), number(args, 1), number(args, 2))
         {
+            self.refetch.swap(a, b);
             let swapped = [(b, skipped.remove(&a)), (a, skipped.remove(&b))];
             skipped.extend(swapped.into_iter().filter_map(|(db, keys)| Some((db, keys?))));
         } else if let (true, [_, _, code]) = (args.is(1, "LOAD"), words) {

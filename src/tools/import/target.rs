@@ -3,6 +3,7 @@
 use super::Rules;
 use super::lease::{ImportLease, explain};
 use super::propagated::is_harmless;
+use super::refetch::Name;
 use super::skipped::{Skipped, name_key};
 use super::wire::{Wire, databases, field, items, text};
 use crate::client::ClientOptions;
@@ -11,6 +12,7 @@ use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
 use crate::cluster::Description;
 use crate::dump::{Limits, OwnedValue, Portions, Refusal, decode_or_explain};
+use crate::resp::ErrorCode;
 use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -57,7 +59,7 @@ fn await_nodes(wire: &mut Wire) -> Result<()> {
 
 /// A request whose reply has not been read.
 struct Pending {
-    /// The command of the source; `None` for a value.
+    /// The command of the source; `None` for a value, or for its removal.
     command: Option<&'static str>,
     db: u64,
     key: SmallVec<[u8; 48]>,
@@ -94,6 +96,8 @@ pub(super) struct Target {
     /// The number of values that were stored, including pending ones.
     pub(super) stored: u64,
     pub(super) skipped: Skipped,
+    /// While a server is followed: the first keys of the commands that the target has rejected.
+    pub(super) rejected: Option<Vec<Name>>,
 }
 
 impl Target {
@@ -136,6 +140,7 @@ impl Target {
             has_ended: false,
             stored: 0,
             skipped: Skipped::new(rules.skips_unsupported),
+            rejected: None,
         };
         target.check_empty()?;
         Ok(target)
@@ -232,6 +237,14 @@ impl Target {
             }
             let (error, name) = (text(&reply), name_key(db, &key));
             let why = explain(&self.wire.addr, &error);
+            if let Some(rejected) = &mut self.rejected
+                && command.is_some()
+                && !key.is_empty()
+                && matches!(ErrorCode::of(&error), ErrorCode::Err(_) | ErrorCode::WrongType)
+            {
+                rejected.push(Name::new(db, &key));
+                continue;
+            }
             match (command, error.split_once("Larder does not support: ")) {
                 (Some(command), _) => {
                     bail!(

@@ -163,7 +163,7 @@ pub(crate) fn createconsumer(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     check_group(cx, args)?;
-    let now = cx.now();
+    let now = cx.unix_ms();
     let mut added = false;
     change_group(cx, (args.at(2), args.at(3)), |group| {
         added = group.add_consumer(args.at(4), now, None);
@@ -234,7 +234,7 @@ pub(crate) fn xpending(
         let (start, end) = (ids::start(args.at(at))?, ids::end(args.at(at + 1))?);
         range = Some((start, end, count, min_idle, args.get(at + 3)));
     }
-    let now = cx.now();
+    let now = cx.unix_ms();
     let stream = cx.keyspace.read::<Stream>(key(args))?;
     let group = stream.and_then(|stream| stream.group(args.at(2)));
     let group = group.ok_or_else(|| no_group(key(args), args.at(2), ""))?;
@@ -309,7 +309,7 @@ pub(crate) fn xclaim(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (name, now) = (args.at(2), cx.now());
+    let (name, now) = (args.at(2), cx.unix_ms());
     if cx.keyspace.read::<Stream>(key(args))?.and_then(|stream| stream.group(name)).is_none() {
         return Err(no_group(key(args), name, ""));
     }
@@ -371,7 +371,7 @@ pub(crate) fn xautoclaim(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (name, now) = (args.at(2), cx.now());
+    let (name, now) = (args.at(2), cx.unix_ms());
     let min_idle = int_of(args.at(4), "min-idle-time argument for XAUTOCLAIM")?;
     let start = ids::start(args.at(5))?;
     let mut claim = Claim { min_idle: u64::try_from(min_idle).unwrap_or(0), ..Claim::default() };

@@ -33,7 +33,7 @@ pub(crate) fn consumers(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let now = cx.now();
+    let now = cx.unix_ms();
     let stream = cx.keyspace.read::<Stream>(args.at(2))?.ok_or(Error::NO_SUCH_KEY)?;
     let group = stream.group(args.at(3)).ok_or_else(|| no_group_of_key(args.at(2), args.at(3)))?;
     reply.array(group.consumers_len());

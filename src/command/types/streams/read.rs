@@ -315,7 +315,7 @@ fn read_group(
             others.push(key);
         }
     }
-    let now = cx.now();
+    let now = cx.unix_ms();
     // A consumer also counts as seen if it gets no entries. If the request blocks, that is the time of the request.
     for key in others {
         change_group(cx, (key, name), |group| {

@@ -51,7 +51,11 @@ impl Recipient for Tried {
             // Further scripts would be returned, too.
             link.sent_scripts().last.take_if(|(sender, _)| *sender == id);
         }
-        let run = run_transaction(router.clone(), client, caller, request);
+        let own = router.clone();
+        let run = async move {
+            let reply = run_transaction(&own, &client, &caller, request).await;
+            caller.answer(&reply, Timestamp::now());
+        };
         router.returned.run_in_turn(id, Box::pin(run));
     }
 }

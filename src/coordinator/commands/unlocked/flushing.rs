@@ -5,6 +5,7 @@
 
 use crate::command::Found;
 use crate::coordinator::Coordinator;
+use crate::coordinator::commands::flushing::Doomed;
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Planned, Stop};
@@ -29,7 +30,7 @@ impl Coordinator {
         let (router, request) = (self.router.clone(), args.to_owned());
         let (db, class) = (call.session.db(), call.session.link_class);
         let caller = Caller::reserve(call, found.id, request.memory(), true);
-        let first = router.ask(&caller, class, parts, join);
+        let (first, indexes) = (router.ask(&caller, class, parts, join), Doomed::of(call, found));
         spawn_local(async move {
             let mut reply = first.await;
             let since = Timestamp::now();
@@ -37,6 +38,10 @@ impl Coordinator {
                 && !router.is_overdue(since, Timestamp::now())
             {
                 sleep(PAUSE).await;
+                // The client may be writing again, by another connection.
+                if caller.is_gone() {
+                    break;
+                }
                 let next = match router.plan(class, found, db, request.args()) {
                     Ok(Planned::Parts(parts, join)) => {
                         router.ask_in_detail(&caller, class, parts, join).await
@@ -49,6 +54,7 @@ impl Coordinator {
                     reply = next.reply;
                 }
             }
+            let reply = indexes.drop_after(router.server(), reply).await;
             caller.answer(&reply, Timestamp::now());
         });
         Outcome::UnderWay

@@ -6,7 +6,7 @@ use crate::cluster::failover::tenures::Provenance;
 use crate::journal::{Damaged, frame};
 use crate::state::fields::{number, split};
 use crate::state::transactions::note::Note;
-use crate::stats::now_us;
+use crate::stats::unix_us;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl State {
         let subject = match kind {
             _ if kind == Kind::Held as u8 || kind == Kind::Tickets as u8 => (kind, 0, 0),
             _ if kind == Kind::Position as u8 => {
-                self.time = (number(note)?, now_us() / 1000);
+                self.time = (number(note)?, unix_us() / 1000);
                 return Some(());
             }
             _ if kind == Kind::Waits as u8 => match split(note)?[..] {
@@ -178,7 +178,7 @@ impl Estate {
     pub(crate) fn freeze(&self, provenance: Provenance) {
         self.change(|state| {
             if std::mem::take(&mut state.writer) == Writer::Own {
-                state.time = (next_position(), now_us() / 1000);
+                state.time = (next_position(), unix_us() / 1000);
             }
             state.view.is_still = true;
             state.describe(Some(provenance));
