@@ -4,7 +4,7 @@ mod atomic;
 mod caches;
 mod channels;
 mod clients;
-mod clocks;
+pub mod clocks;
 mod clusters;
 mod coordinators;
 mod cuts;

@@ -98,7 +98,7 @@ need_compilers() {
 
 # The servers and clients that the slow tests start, each as PROGRAM[:PACKAGE].
 test_programs=(redis-cli:redis-tools redis-benchmark:redis-tools redis-server prometheus promtool:prometheus
-    prometheus-redis-exporter faketime haproxy openssl curl ip:iproute2 python3 node:nodejs npm)
+    prometheus-redis-exporter faketime haproxy fincore:util-linux-extra openssl curl ip:iproute2 python3 node:nodejs npm)
 
 need_test_tools() {
     need_programs "${test_programs[@]}"

@@ -4,18 +4,23 @@ mod access;
 mod addresses;
 mod advice;
 mod alone;
+mod clocks;
 mod disks;
+mod eviction;
 mod failing_disks;
 mod failovers;
 mod files;
+mod growth;
 mod image;
 mod lifecycle;
 mod machines;
 mod outages;
 mod prometheus;
 mod recipe;
+mod refusals;
 mod reports;
 mod requests;
+mod residence;
 mod search;
 mod sentinel;
 mod sizes;
@@ -50,6 +55,8 @@ struct Site {
     network: String,
     /// The build that commands run.
     program: String,
+    /// Variables for servers. `#` in a value is the number of the machine.
+    environment: Vec<(&'static str, String)>,
     sides: Vec<Side>,
 }
 
@@ -70,6 +77,7 @@ impl Site {
             directory: tempfile::tempdir().unwrap(),
             network: format!("127.{high}.{low}"),
             program: env!("CARGO_BIN_EXE_larder").to_owned(),
+            environment: Vec::new(),
             sides: Vec::new(),
         };
         site.run("cluster keygen key").ok();
@@ -118,6 +126,11 @@ impl Site {
         format!("{}:{PORT}", self.host(number))
     }
 
+    /// Connects to the node of a machine that is its primary at first, or with 1 to the other node.
+    fn node(&self, number: usize, other: u16) -> Conn {
+        Conn::tcp(&format!("{}:{}", self.host(number), PORT + 11_000 + 1000 * other))
+    }
+
     /// In the line, `@1` is the first host, and `""` an empty word.
     fn command(&self, line: &str) -> Command {
         let line = line.replace('@', &format!("{}.", self.network));
@@ -132,7 +145,9 @@ impl Site {
     }
 
     fn launch(&self, line: &str, addr: String) -> Starting {
-        let (server, lines) = Server::launch(&mut self.command(line));
+        let (mut command, number) = (self.command(line), addr.rsplit(['.', ':']).nth(1).unwrap());
+        command.envs(self.environment.iter().map(|(name, it)| (name, it.replace('#', number))));
+        let (server, lines) = Server::launch(&mut command);
         Starting(server, lines, addr)
     }
 

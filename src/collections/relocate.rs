@@ -129,6 +129,7 @@ impl Relocate for () {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::collections::{Collection, samples};
 
     /// Counts how often it was moved.
     #[derive(Default)]
@@ -160,6 +161,32 @@ mod tests {
                 (tree(7, &mut fastrand::Rng::with_seed(seed)), Cursor::default());
             let steps = (1..).find(|_| !cursor.step(&mut root));
             assert!(steps > Some(1) && was_moved_once(&root), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_collection_keeps_its_content_and_size_and_so_does_its_clone() {
+        for (kind, size) in samples::KINDS.into_iter().flat_map(|it| [(it, 10), (it, 500)]) {
+            let (mut object, mut cursor) = (samples::filled(kind, 1500, size), Cursor::default());
+            let mut clones = Vec::new();
+            for step in 0.. {
+                if step % 20 == 19 {
+                    samples::change(&mut object, step);
+                }
+                if step == 30 {
+                    clones.push((object.clone(), samples::contents(&object)));
+                }
+                let before = (step % 10 == 0).then(|| samples::contents(&object));
+                let bytes = object.heap_bytes();
+                let has_more = cursor.step(&mut object);
+                assert_eq!(object.heap_bytes(), bytes, "{kind:?}");
+                assert!(before.is_none_or(|it| it == samples::contents(&object)), "{kind:?}");
+                if !has_more {
+                    assert!(step > 1, "{kind:?}");
+                    break;
+                }
+            }
+            assert!(clones.iter().all(|(clone, contents)| samples::contents(clone) == *contents));
         }
     }
 

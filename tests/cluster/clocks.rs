@@ -12,17 +12,20 @@ const ERROR_MS: i64 = 2000;
 /// Large hashes: enough that each node gets some.
 const LARGE: usize = 4;
 
+/// Returns the library that faketime preloads. As a child of faketime, a server would not get the signals of the test.
+pub fn faketime_library() -> String {
+    let library =
+        Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).output();
+    String::from_utf8(library.expect("tests/run installs faketime").stdout).unwrap().trim().into()
+}
+
 /// Starts a node whose wall clock is ahead by so many seconds.
 fn join(cluster: &Cluster, ahead: f64) -> Server {
     let (home, authority) = (&cluster.home, cluster.authority());
     let mut command = larder(&["node", &free_addr(), "--cluster-addr", &free_addr()]);
     command.args(["--cluster-key-file", &home.key(), "--data-dir", &home.path("skewed")]);
     command.args(["--join", &authority.control, "--maxmemory", "100mb"]);
-    // As a child of faketime, the node would not get the signals of the test.
-    let library =
-        Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).output();
-    let library = String::from_utf8(library.expect("tests/run installs faketime").stdout).unwrap();
-    command.env("LD_PRELOAD", library.trim()).env("FAKETIME", format!("{ahead:+}"));
+    command.env("LD_PRELOAD", faketime_library()).env("FAKETIME", format!("{ahead:+}"));
     command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     let node = Server::spawn_command(command);
     let time =

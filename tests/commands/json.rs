@@ -124,7 +124,12 @@ fn limits(cx: &mut Cx) {
     let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
     cx.ok(&format!("JSON.SET {{p}}deep $ {}", nested(127)));
     cx.ok(&format!("JSON.SET {{p}}wide $ [[{}0]]", "0,".repeat(9999)));
+    let mut random = fastrand::Rng::with_seed(1);
+    let letters = String::from_iter((0..100_000).map(|_| random.char('a'..='b')));
+    cx.ok(&format!("JSON.SET {{p}}long $ '[\"{letters}\"]'"));
+    cx.bulk(r#"JSON.GET {p}long '$[?@=~"a[ab]{4}[cd]"]'"#, "[]");
     for (line, text) in [
+        (r#"JSON.GET {p}long '$[?@=~"a[ab]{4000}[cd]"]'"#.to_owned(), "too many times"),
         (format!("JSON.SET {{p}}deep $ {}", nested(100_000)), "127 deep"),
         (format!("JSON.SET {{p}}deep $[0] {}", nested(127)), "127 deep"),
         (format!("JSON.ARRAPPEND {{p}}deep ${} []", "[0]".repeat(126)), "127 deep"),

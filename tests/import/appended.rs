@@ -132,3 +132,62 @@ fn an_item_that_a_full_filter_has_refused_is_no_failure() {
     import(&[text(file.path()), &target.addr], 0, &[]);
     assert_eq!(target.conn().cmd("BF.EXISTS f fits").int(), 1);
 }
+
+/// Returns an append-only file with an empty preamble, which has these fields.
+fn file_of(fields: &[(&str, &str)], lines: &str) -> Vec<u8> {
+    let text = |it: &str| [&[it.len() as u8], it.as_bytes()].concat();
+    let fields = fields.iter().flat_map(|(name, value)| [vec![0xfa], text(name), text(value)]);
+    let head = [b"REDIS0010".into()].into_iter().chain(fields);
+    Vec::from_iter(head.chain([b"\xff\0\0\0\0\0\0\0\0".into(), commands(lines)])).concat()
+}
+
+#[test]
+fn writes_to_documents_mean_what_they_meant_at_their_source() {
+    const UNKNOWN: &str = "unknown";
+    let sources: [&[_]; 4] = [
+        &[("redis-ver", "8.2.1")],
+        &[("redis-ver", "7.4.2")],
+        &[("redis-ver", "7.2.4"), ("valkey-ver", "8.1.0")],
+        &[],
+    ];
+    let (abc, kept, moved) = (r#"{"a":1,"b":2,"c":3}"#, r#"{"b":2,"c":3}"#, r#"{"c":3,"b":2}"#);
+    let (file, target) = (tempfile::NamedTempFile::new().unwrap(), Server::lone(&[]));
+    let (to, path) = (&mut target.conn(), text(file.path()));
+    for (document, writes, results) in [
+        (r#"{"a":1}"#, "JSON.DEL d $.a", ["none", "{}", "{}", UNKNOWN]),
+        ("[1]", "JSON.DEL d $[0]", ["none", "[]", "[]", UNKNOWN]),
+        ("1", "PEXPIREAT d 1000; JSON.SET d $ 2", ["none", "none", "2", UNKNOWN]),
+        (abc, "JSON.DEL d $.a", [moved, moved, kept, moved]),
+        (abc, r#"JSON.MERGE d $ {"a":null}"#, [moved, moved, kept, moved]),
+        (r#"{"a":"x"}"#, "JSON.CLEAR d $.a", [r#"{"a":"x"}"#, r#"{"a":"x"}"#, UNKNOWN, UNKNOWN]),
+        ("[1,2,3]", "JSON.ARRTRIM d $ 1 -1", ["[2,3]", "[2,3]", UNKNOWN, UNKNOWN]),
+        ("[1,2]", "JSON.SET d $[-5] 0", ["[0,2]", "[0,2]", UNKNOWN, "[0,2]"]),
+        ("[1]", "JSON.DEL d $[0]; JSON.DEL d; JSON.SET d $ 5", ["5"; 4]),
+    ] {
+        for (source, expected) in sources.iter().zip(results) {
+            fs::write(path, file_of(source, &format!("JSON.SET d $ {document}; {writes}")))
+                .unwrap();
+            run(to, "FLUSHALL");
+            if expected == UNKNOWN {
+                import(&[path, &target.addr], 1, &["key \"d\"", "Nothing was imported"]);
+                continue;
+            }
+            import(&[path, &target.addr], 0, &[]);
+            let found = Some(to.cmd("JSON.GET d")).filter(|it| *it != Value::Null);
+            assert_eq!(
+                found.map_or("none".into(), |it| it.text()),
+                expected,
+                "{source:?}: {writes}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_server_starts_from_a_file_in_which_redis_has_created_an_index() {
+    let directory = tempfile::tempdir().unwrap();
+    let lines = "_FT._CREATEIFNX i SCHEMA n NUMERIC; HSET k n 1; _FT._ALIASDELIFX a";
+    fs::write(directory.path().join("appendonly.aof"), commands(lines)).unwrap();
+    let server = Server::lone(&["--dir", text(directory.path()), "--appendonly", "yes"]);
+    assert_eq!(server.conn().cmd("HGET k n").text(), "1");
+}

@@ -256,29 +256,68 @@ fn an_unsupported_write_stops_it_by_name() {
     let (source, target) = (redis(&["--databases", "32"]), Server::node(&[]));
     let from = &mut source.conn();
     for (needed, before, after, text) in [
-        ("SET", "SET k v", "MOVE k 20", "cannot apply MOVE to key \"k\""),
-        ("SET", "SELECT 20; MSET a 1 b 2", "DEL a; INCR b", "INCR on key \"b\" of database 20"),
-        ("ARSET", "PING", "ARSET k 0 v", "ARSET on key \"k\""),
-        (
-            "XCFGSET",
-            "XADD k IDMP p i * f v",
-            "SWAPDB 0 1; SELECT 1; XADD k * f v",
-            "XADD on key \"k\"",
-        ),
+        ("SET", "SET k v", "MOVE k 20", "key \"k\" of database 20"),
+        ("SET", "SELECT 20; MSET a 1 b 2", "DEL a; INCR b", "key \"b\" of database 20"),
+        ("ARSET", "PING", "ARSET k 0 v", "key \"k\""),
+        ("XCFGSET", "PING", "XADD k IDMP p i * f v", "key \"k\""),
+        ("SET", "PING", "DEBUG REPLICATE UNKNOWN k", "UNKNOWN on key \"k\""),
     ] {
         if has_command(from, needed) {
-            run(from, &format!("FLUSHALL; SELECT 0; {before}"));
-            let importer = Importer::start(&source, &target, &["--skip-unsupported"]);
+            run(from, "FLUSHALL; SELECT 0");
+            let is_skipping = before.contains("SELECT");
+            run(from, before);
+            let flags = ["--skip-unsupported"];
+            let importer = Importer::start(&source, &target, &flags[..usize::from(is_skipping)]);
             run(from, after);
             importer.fails(text);
             run(&mut target.conn(), "FLUSHALL");
         }
     }
-    // A renamed command reaches replicas by its new name.
-    let source = redis(&["--rename-command", "INCR", "BUMP"]);
+}
+
+/// A renamed command reaches replicas by its new name, which Larder does not know.
+#[test]
+fn keys_of_unknown_commands_are_fetched_again() {
+    let flags = ["--rename-command", "INCRBY", "BUMP", "--rename-command", "LPUSH", "PREPEND"];
+    let (source, target) = (redis(&flags), Server::up(&[]));
+    let (from, mut random) = (&mut source.conn(), fastrand::Rng::with_seed(1));
+    let mut importer = Importer::start(&source, &target, PATIENT);
+    let writes = [
+        "BUMP n@ 5",
+        "INCR n@",
+        "EXPIRE n@ 9000",
+        "COPY n@ n# REPLACE",
+        "COPY n@ n# DB 1 REPLACE",
+        "RENAME n@ n#",
+        "MOVE n@ 1",
+        "DEL n@ l#",
+        "PREPEND l@ #",
+        "RPUSH l@ #",
+        "LMOVE l@ l# LEFT RIGHT",
+        "SORT l@ BY nosort GET n* STORE sorted",
+        "SELECT 0",
+        "SELECT 1",
+        "SWAPDB 0 1",
+    ];
+    for _ in 0..8 {
+        for _ in 0..400 {
+            let [one, other] = [0; 2].map(|_| random.u8(..30).to_string());
+            let write = writes[random.usize(..writes.len())];
+            from.cmd(&write.replace('@', &one).replace('#', &other));
+        }
+        importer.catch_up(from);
+        assert_equal(&mut source.conn(), &mut target.conn());
+    }
+    importer.finish();
+}
+
+#[test]
+fn a_key_that_cannot_be_fetched_again_is_named() {
+    let source = redis(&["--rename-command", "INCR", "BUMP", "--rename-command", "DUMP", ""]);
+    let target = Server::node(&[]);
     let importer = Importer::start(&source, &target, &[]);
     run(&mut source.conn(), "BUMP k");
-    importer.fails("BUMP on key \"k\" of database 0, which Larder does not support");
+    importer.fails("cannot repeat a write to key \"k\"");
 }
 
 /// The source has no modules, so it is told to propagate what they would.
@@ -303,14 +342,12 @@ fn writes_of_documents_and_filters_are_followed() {
 fn indexes_are_created_and_dropped_as_at_the_source() {
     let (source, target) = (redis(&[]), Server::up(&[]));
     let (from, mut importer) = (&mut source.conn(), Importer::start(&source, &target, &[]));
-    for name in ["a", "b"] {
+    // These are the names of Redis 8 and of Redis Stack.
+    for (name, create) in [("a", "_FT._CREATEIFNX"), ("b", "FT._CREATEIFNX")] {
         run(from, &format!("HSET {name}1 n 1"));
-        run(
-            from,
-            &format!("DEBUG REPLICATE FT._CREATEIFNX {name} PREFIX 1 {name} SCHEMA n NUMERIC"),
-        );
+        run(from, &format!("DEBUG REPLICATE {create} {name} PREFIX 1 {name} SCHEMA n NUMERIC"));
     }
-    run(from, "DEBUG REPLICATE FT._DROPINDEXIFX b DD");
+    run(from, "DEBUG REPLICATE _FT._DROPINDEXIFX b DD");
     run(from, "HSET a2 n 1");
     importer.catch_up(from);
     importer.finish();

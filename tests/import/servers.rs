@@ -57,3 +57,52 @@ fn both_ends_have_their_own_passwords() {
         &["Imported 1 key "],
     );
 }
+
+/// The reply to FT.INFO has the fields and the nesting that the tests of valkey-search expect.
+#[test]
+fn indexes_of_valkey_are_copied() {
+    let array = |items: &[String]| format!("*{}\r\n{}", items.len(), items.concat());
+    let words = |text: &str| Vec::from_iter(text.split(' ').map(|it| format!("+{it}\r\n")));
+    let nested = move |text: &str, last: String| array(&[words(text), vec![last]].concat());
+    let algorithm = array(&words("name HNSW m 24 ef_construction 400 ef_runtime 30"));
+    let vector =
+        "capacity 100 dimensions 2 distance_metric COSINE size 0 data_type FLOAT32 algorithm";
+    let attributes = [
+        nested(
+            "identifier v attribute v user_indexed_memory 0 type VECTOR index",
+            nested(vector, algorithm),
+        ),
+        array(&words(
+            "identifier g attribute g user_indexed_memory 0 type TAG SEPARATOR , CASESENSITIVE 0 size 0",
+        )),
+        array(&words(
+            "identifier t attribute t user_indexed_memory 0 type TEXT WITH_SUFFIX_TRIE 0 NO_STEM 1 WEIGHT 1",
+        )),
+    ];
+    let prefixes = vec![array(&words("k"))];
+    let definition =
+        [words("key_type HASH prefixes"), prefixes, words("default_score 1 score_field ")];
+    let info = [
+        words("index_name i index_definition"),
+        vec![array(&definition.concat())],
+        words("attributes"),
+        vec![array(&attributes)],
+        words("num_docs 0 backfill_in_progress 0 state ready language english"),
+    ];
+    let info = array(&info.concat());
+    let source = crate::util::backend(move |request| match request[0] {
+        "FT._LIST" => "*1\r\n+i\r\n".to_owned(),
+        "FT.INFO" => info.clone(),
+        "INFO" => "+db0:keys=0\r\n".to_owned(),
+        "SCAN" => "*2\r\n+0\r\n*0\r\n".to_owned(),
+        "PING" | "CLIENT" => "+OK\r\n".to_owned(),
+        _ => "-ERR unknown command\r\n".to_owned(),
+    });
+    let target = Server::lone(&[]);
+    import(&["--scan", &format!("redis://{source}"), &target.addr], 0, &[]);
+    let to = &mut target.conn();
+    run(to, "HSET k1 v abcdefgh g One,two t words");
+    let query =
+        "FT.SEARCH i \"(@g:{one} words)=>[KNN 1 @v $v]\" PARAMS 2 v abcdefgh NOCONTENT DIALECT 2";
+    assert_eq!(to.cmd(query).items()[1].text(), "k1");
+}

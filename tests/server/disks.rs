@@ -103,3 +103,31 @@ fn rules_apply_beside_a_log_only_if_they_were_given() {
         wait_for("a snapshot", has_saved);
     }
 }
+
+#[test]
+fn a_volume_may_lack_links_and_locks() {
+    const FLAGS: &str = "--appendonly yes --standby-timeout 250 --repl-backlog-size 1mb";
+    let mut site = Site::new();
+    let library = crate::util::preload_library("server/volume.c");
+    site.environment = vec![("LD_PRELOAD", library.display().to_string())];
+    let addresses = [1, 2, 3].map(|number| site.addr(number));
+    let wait_in_sync = || wait_ok(|| Settled::machines(3).with_standbys(3).check(&addresses));
+    let start = || [1, 2, 3].map(|number| site.machine(number, FLAGS)).map(Starting::ready);
+    let mut servers = start();
+    wait_in_sync();
+    store(&mut servers[0].conn(), 1000);
+    // The standby of this machine is dropped, and misses more than a backlog.
+    servers[2].freeze();
+    for number in 0..30 {
+        let (key, value) = (format!("large:{number}"), random_bytes(500_000));
+        wait_for("the write", || servers[0].conn().args(&[b"SET", key.as_bytes(), &value]) == ok());
+    }
+    servers[2].thaw();
+    wait_in_sync();
+    assert_eq!(servers[0].conn().cmd("SAVE"), ok());
+    site.run(&format!("cluster stop {}", site.addr(1))).ok();
+    servers.iter_mut().for_each(|server| assert!(server.wait_exit().success()));
+    let servers = start();
+    wait_in_sync();
+    assert_stored(&mut servers[1].conn(), 1000);
+}

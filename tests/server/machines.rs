@@ -457,3 +457,41 @@ fn a_server_answers_for_its_own_node_in_order_and_after_the_standby() {
         assert!(reply.as_ref().is_none_or(is_safe), "{reply:?}");
     }
 }
+
+#[test]
+fn every_parameter_for_nodes_reaches_primaries_and_standbys() {
+    let site = Site::new();
+    let servers = site.three("");
+    // The first value is not stored, since it replaces no stored one.
+    let mut changes = vec![("save", String::new())];
+    let conn = &mut servers[0].conn();
+    for row in include_str!("../../docs/parameters.md").lines() {
+        let [_, name, _, "nodes", ..] = Vec::from_iter(row.split('|').map(str::trim))[..] else {
+            continue;
+        };
+        let name = name.trim_matches('`');
+        let value = match (name, &*setting(conn, name)) {
+            ("maxmemory-policy", _) => "allkeys-lfu".to_owned(),
+            ("save", _) => "900 5".to_owned(),
+            ("appendfsync", _) => "no".to_owned(),
+            ("export-stream-format", _) => "new".to_owned(),
+            ("stats-separator", _) => "/".to_owned(),
+            ("notify-keyspace-events", _) => "gE".to_owned(),
+            ("recovery", _) => "exact".to_owned(),
+            // Only coordinators use these.
+            ("atomicity" | "colocate" | "colocate-auto", _) => continue,
+            (_, "yes") => "no".to_owned(),
+            (_, "no") => "yes".to_owned(),
+            (_, number) => number.parse::<u64>().expect(name).abs_diff(1).to_string(),
+        };
+        changes.push((name, value));
+    }
+    assert!(changes.len() > 30);
+    for (name, value) in changes {
+        assert_eq!(conn.cmd(&format!("CONFIG SET {name} \"{value}\"")), ok(), "{name}");
+        for (number, other) in (1..=3).flat_map(|number| [(number, 0), (number, 1)]) {
+            let node = &mut site.node(number, other);
+            wait_for(&format!("{name} at {number}, {other}"), || setting(node, name) == value);
+        }
+    }
+}

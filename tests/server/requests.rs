@@ -13,10 +13,6 @@ fn counter(conn: &mut Conn, name: &str) -> u64 {
         .expect(name)
 }
 
-fn node(site: &Site, number: usize) -> Conn {
-    Conn::tcp(&format!("{}:{}", site.host(number), PORT + 11_000))
-}
-
 /// Repeats some work, and checks that the sockets of a node have carried nothing but heartbeats meanwhile.
 #[track_caller]
 fn assert_no_messages(node: &mut Conn, what: &str, mut work: impl FnMut()) {
@@ -62,7 +58,7 @@ fn check_requests(server: &Server, node: &mut Conn, tag: &str, more: &[&str]) {
 fn a_lone_server_sends_itself_no_message() {
     for flags in ["", "--dir data --appendonly yes --notify-keyspace-events KEA"] {
         let site = Site::new();
-        let (server, mut node) = (site.alone(flags), node(&site, 1));
+        let (server, mut node) = (site.alone(flags), site.node(1, 0));
         check_requests(
             &server,
             &mut node,
@@ -87,7 +83,7 @@ fn a_lone_server_sends_itself_no_message() {
 fn protected_by_first(site: &Site) -> usize {
     let host = format!("ip={},", site.host(1));
     (2..=3)
-        .find(|&number| node(site, number).cmd("INFO replication").text().contains(&host))
+        .find(|&number| site.node(number, 0).cmd("INFO replication").text().contains(&host))
         .unwrap()
 }
 
@@ -101,7 +97,7 @@ fn three_servers_execute_requests_for_their_own_keys_themselves() {
     let site = Site::new();
     // The slow script below takes longer than this timeout.
     let mut servers = site.three("--appendonly yes --standby-timeout 1000");
-    let mut node = node(&site, 1);
+    let mut node = site.node(1, 0);
     let (tag, mut conn) = (tag_of(&mut node), servers[0].conn());
     check_requests(&servers[0], &mut node, tag, &[]);
 
@@ -115,7 +111,7 @@ fn three_servers_execute_requests_for_their_own_keys_themselves() {
             .to_owned()
     };
     let protected = protected_by_first(&site);
-    let (before, other) = (epoch(&mut node), tag_of(&mut self::node(&site, protected)));
+    let (before, other) = (epoch(&mut node), tag_of(&mut site.node(protected, 0)));
     let seconds = "redis.call('time')[1]";
     conn.send(&format!("EVAL \"local t={seconds}+3 while {seconds}+0<t do end return 1\" 1 {tag}"));
     let mut writer = servers[protected - 1].conn();
@@ -196,7 +192,7 @@ fn three_servers_let_reads_pass_the_writes_of_other_keys() {
     let others = others.map(Starting::ready);
     site.wait_even(&[1, 2, 3]);
     // The first owner waits for its log, and another for its standby, which is on the first machine.
-    let tags = [1, protected_by_first(&site)].map(|number| tag_of(&mut node(&site, number)));
+    let tags = [1, protected_by_first(&site)].map(|number| tag_of(&mut site.node(number, 0)));
     for server in others.iter().chain([&first]) {
         check_reads(&site, server, &tags, "INCR @changed", true);
     }
@@ -227,7 +223,7 @@ fn a_script_that_holds_up_a_stop_can_be_killed() {
 fn three_servers_keep_no_part_of_a_script_that_a_shutdown_ends() {
     let site = Site::new();
     let mut servers = site.three("--busy-reply-threshold 50");
-    let key = tag_of(&mut node(&site, 1));
+    let key = tag_of(&mut site.node(1, 0));
     let _script = begin_endless(&servers[0], key, "redis.call('set',KEYS[1],'half')");
     let mut operator = servers[0].conn();
     operator.send("SHUTDOWN NOSAVE");

@@ -108,3 +108,20 @@ fn a_missing_socket_does_not_stop_the_server() {
     assert_eq!(server.conn().cmd("SET key value"), ok());
     assert!(server.terminate().success());
 }
+
+#[test]
+fn a_socket_may_have_an_abstract_name() {
+    use std::os::linux::net::SocketAddrExt;
+    let name = format!("larder-test-{}", fastrand::u64(..));
+    let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap();
+    let socket = UnixDatagram::bind_addr(&address).unwrap();
+    socket.set_read_timeout(Some(EVENTUALLY)).unwrap();
+    let mut command = larder(&["node", "127.0.0.1:0"]);
+    command.env("NOTIFY_SOCKET", format!("@{name}"));
+    let (_server, mut buffer) = (Server::spawn_command(command), [0; 4096]);
+    crate::util::wait_for("READY=1", || {
+        socket
+            .recv(&mut buffer)
+            .is_ok_and(|size| buffer[..size].windows(7).any(|it| it == b"READY=1"))
+    });
+}

@@ -20,6 +20,8 @@ const FAILED_MS: u64 = 3000;
 pub(super) struct Stop {
     progress: Progress,
     is_forced: bool,
+    /// The members of this process, if only that process shuts down.
+    own: Option<Vec<NodeId>>,
     /// All members can take part, or the stop is forced.
     is_checked: bool,
     /// The number of each member's heartbeat when it was first asked, and the time.
@@ -54,6 +56,7 @@ impl<T: TableAuthority> Authority<T> {
         let stop = self.stop.get_or_insert_with(|| Stop {
             progress: Progress::new(order),
             is_forced: false,
+            own: None,
             is_checked: false,
             asked: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -61,6 +64,21 @@ impl<T: TableAuthority> Authority<T> {
             checked_ms: now_ms,
         });
         stop.is_forced |= order.is_forced;
+    }
+
+    /// Limits the stop to the members of this process. Another process that connects meanwhile would otherwise end too.
+    pub(crate) fn limit_stop(&mut self, own: Vec<NodeId>) {
+        self.stop.iter_mut().for_each(|stop| stop.own = Some(own.clone()));
+    }
+
+    /// Returns whether a member is to be told of the stop.
+    pub(crate) fn takes_part(&self, id: NodeId) -> bool {
+        self.stop.as_ref().is_some_and(|stop| self.is_in(stop, id))
+    }
+
+    fn is_in(&self, stop: &Stop, id: NodeId) -> bool {
+        stop.own.as_ref().is_none_or(|own| own.contains(&id))
+            || self.decider.cluster_table().number(id).is_some()
     }
 
     /// Calls off a stop that has not parked the slots yet, because no table can be decided.
@@ -127,6 +145,9 @@ impl<T: TableAuthority> Authority<T> {
         let table = self.decider.cluster_table();
         stop.is_checked = true;
         for (&id, peer) in &self.peers {
+            if !self.is_in(stop, id) {
+                continue;
+            }
             let (address, is_member) = (&peer.heartbeat.address, table.number(id).is_some());
             let is_leaving =
                 peer.heartbeat.leaving && (!table.has_tenures() || self.does_any_stay(now_ms));

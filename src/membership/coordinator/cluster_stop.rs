@@ -65,6 +65,11 @@ impl<N: Connections> Driver<N> {
     pub(super) fn lead_stop(&mut self, order: Order) {
         let Some(decides) = &mut self.decides else { return };
         decides.authority.begin_stop(now_ms(), order);
+        if self.stop.shutdown.is_some() {
+            let peers = decides.authority.peers().keys().copied();
+            let own = peers.filter(|&id| self.server.process.has_member(id)).collect();
+            decides.authority.limit_stop(own);
+        }
         self.stop.next_ms = Some(0);
         let actions = decides.authority.renew();
         self.act(actions);
@@ -107,7 +112,7 @@ impl<N: Connections> Driver<N> {
         authority.note_readiness(own, Readiness { is_ending: true, ..Readiness::default() });
         let Some(progress) = authority.advance_stop(now) else { return };
         for (&id, peer) in authority.peers() {
-            if id == own || peer.is_down(now) {
+            if id == own || peer.is_down(now) || !authority.takes_part(id) {
                 continue;
             }
             self.network.ask(id, Request::Stopping(progress.clone()));
