@@ -64,7 +64,7 @@ fn a_user_who_may_delete_only_some_keys_deletes_none() {
     let (admin, user) = (&mut server.conn(), &mut server.conn());
     write_hashes(admin, 12_000);
     run(admin, CREATE);
-    run(admin, "ACL SETUSER ann on nopass %R~k* ~k? ~k?? ~k??? ~k???? ~k????[0-8] +@search");
+    run(admin, "ACL SETUSER ann on nopass %R~k* ~k[0-8]* ~k9 ~k9? ~k9?? ~k9??[0-8] +@search");
     run(user, "AUTH ann x");
     assert!(user.cmd("FT.DROPINDEX i DD").text().starts_with("NOPERM"));
     assert_eq!(run(admin, "DBSIZE").int(), 12_000);

@@ -15,15 +15,16 @@ struct Shape {
     element_bytes: usize,
 }
 
-const SHAPES: [Shape; 9] = [
-    Shape { add: "HSET @ # %", elements: 60, element_bytes: 1000 },
+const SHAPES: [Shape; 10] = [
+    Shape { add: "HSET @ # %", elements: 300, element_bytes: 200 },
     Shape { add: "SET @ %", elements: 1, element_bytes: 20_000 },
-    Shape { add: "RPUSH @ %", elements: 20, element_bytes: 3000 },
+    Shape { add: "RPUSH @ %", elements: 200, element_bytes: 300 },
     Shape { add: "SET @ %", elements: 1, element_bytes: 5000 },
-    Shape { add: "SADD @ %", elements: 40, element_bytes: 1500 },
+    Shape { add: "SADD @ %", elements: 200, element_bytes: 300 },
     Shape { add: "SET @ %", elements: 1, element_bytes: 100_000 },
-    Shape { add: "ZADD @ # %", elements: 30, element_bytes: 2000 },
-    Shape { add: "XADD @ * f %", elements: 10, element_bytes: 5000 },
+    Shape { add: "ZADD @ # %", elements: 150, element_bytes: 400 },
+    Shape { add: "SET @ %", elements: 1, element_bytes: 600 },
+    Shape { add: "XADD @ * f %", elements: 100, element_bytes: 500 },
     Shape { add: "SET @ %", elements: 1, element_bytes: 40_000 },
 ];
 
@@ -59,13 +60,17 @@ fn memory_settles_near_the_limit_when_one_shape_gives_way_to_another() {
     let conn = &mut server.conn();
     let (idle, mut survivors) = (resident(&server), Vec::<String>::new());
     for (at, shape) in SHAPES.iter().enumerate() {
-        let keys = 0..shape.keys_in(LIMIT_BYTES * 13 / 16);
+        let keys = 0..shape.keys_in(LIMIT_BYTES * 3 / 4);
         let keys = Vec::from_iter(keys.map(|number| format!("{at}:{number}")));
         // One in eight of the earlier values is still used, and would keep its neighbours' pages resident.
         let digests =
             Vec::from_iter(survivors.iter().take(20).map(|it| run(conn, &format!("DUMP {it}"))));
         conn.cmd(&format!("TOUCH none {}", survivors.join(" ")));
         shape.write(conn, &keys);
+        // The rest of the earlier values is displaced.
+        conn.cmd(&format!("TOUCH none {}", survivors.join(" ")));
+        shape.write(conn, &Vec::from_iter(keys.iter().step_by(6).map(|key| format!("{key}+"))));
+        println!("{}: {} MB", shape.add, (resident(&server) - idle) >> 20);
         wait_ok(|| match resident(&server) - idle {
             bytes if bytes <= LIMIT_BYTES * 5 / 4 + (15 << 20) => Ok(()),
             bytes => Err(format!("{}: {} MB", shape.add, bytes >> 20)),
