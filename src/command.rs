@@ -42,7 +42,8 @@ mod walk;
 pub(crate) use crate::glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
 pub(crate) use admin::config::{
-    adopt_setting, changes as config_changes, is_own as is_own_parameter, reconfigure_process,
+    adopt_setting, changes as config_changes, is_own as is_own_parameter, reconfigure,
+    reconfigure_process,
 };
 pub(crate) use admin::latency::no_samples;
 pub(crate) use admin::leaving::{Caches, needs_authority, remove_node};

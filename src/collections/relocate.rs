@@ -129,7 +129,7 @@ impl Relocate for () {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::collections::{Collection, samples};
+    use crate::collections::samples;
 
     /// Counts how often it was moved.
     #[derive(Default)]

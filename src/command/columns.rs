@@ -72,7 +72,7 @@ pub(crate) enum Runner {
     EditSettings,
     /// At a member of a cluster, edits the stored users: `server/metadata.rs`.
     EditUsers,
-    /// Drops the indexes of search, and then runs the handler: `server/dispatch/flush.rs`.
+    /// Runs the handler, and then drops the indexes of search: `coordinator/commands/flushing.rs`.
     Flush,
     /// Waits for a snapshot: `server/saving.rs`.
     Save,

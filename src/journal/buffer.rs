@@ -121,15 +121,16 @@ impl Buffer {
                 self.supersede(key);
                 self.write(Some(shared), |out| Record::Removal(key).append(out))
             }
-            Change::Edited { view, now, words }
+            Change::Edited { view, now, words, is_replayed }
                 if words.iter().map(|word| word.len()).sum::<usize>() <= COMMAND_BYTES_MAX =>
             {
                 let edit = || Edit {
                     deadline: view.expires_at.map(|at| shifted(at, shift_ms)),
-                    now: if view.value.kind() == Kind::Stream {
-                        unix_at(now)
-                    } else {
-                        shifted(now, shift_ms)
+                    now: match view.value.kind() == Kind::Stream {
+                        // A replayed command for a stream runs at a Unix time.
+                        true if is_replayed => now,
+                        true => unix_at(now),
+                        false => shifted(now, shift_ms),
                     },
                     words: words.into(),
                 };

@@ -595,7 +595,7 @@ impl Network {
                     return None;
                 }
                 if let Some((contact, mut profile)) = self.contacts.get_mut(&id).zip(profile) {
-                    let (now, wall_ms) = (cluster::now_ms(), crate::stats::now_us() / 1000);
+                    let (now, wall_ms) = (cluster::now_ms(), crate::stats::unix_us() / 1000);
                     profile.ahead_ms =
                         profile.clock_ms.and_then(|sent| contact.clock.add(now, sent, wall_ms));
                     contact.profile = Some(profile);

@@ -15,6 +15,7 @@ use crate::config::file::named_snapshot;
 use crate::filesystem::{Draft, deferred, uncache_path};
 use crate::state::durability::replication::Outflow;
 use crate::state::{LogFailure, NodeHandle, Server, SyncPolicy};
+use crate::stats::clock::notice_steps;
 use anyhow::{Context, Result, anyhow, ensure};
 use file::{LogFile, Outdated};
 use std::sync::atomic::Ordering::SeqCst;
@@ -179,7 +180,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
                     () = tokio::time::sleep(if is_idle { IDLE_TICK } else { TICK }) => false,
                 }
             });
-            let is_ending = node.log.is_ending.load(SeqCst);
+            let is_ending = node.log.is_ending.load(SeqCst) && !self.awaits_new_clock();
             // A log that is turned off becomes the latest snapshot, so no other one may be under way.
             let alone =
                 (!is_wanted(&node.server)).then(|| node.saves.writing.try_lock().ok()).flatten();
@@ -287,6 +288,13 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         self.outflow.rounds.mark_all_keys();
         self.node.regulate_log(&self.node.server.config);
         (self.file, self.unnamed, self.retry_at) = (None, None, Instant::now() + SECOND);
+    }
+
+    /// Returns whether a rewrite is about to correct the file's deadlines after a step of the system's clock.
+    fn awaits_new_clock(&self) -> bool {
+        notice_steps();
+        self.file.as_ref().is_some_and(|file| file.journal.has_old_clock())
+            && (self.rewrite.is_some() || self.is_rewrite_due())
     }
 
     fn is_rewrite_due(&self) -> bool {

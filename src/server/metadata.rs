@@ -152,6 +152,7 @@ pub(super) fn submit(
     spawn_local(async move {
         let Ok(result) = result.await else { return client.kill() };
         client.connection_state.note_work(false);
+        coordinator.iter().for_each(|coordinator| undo.finish(coordinator, result.is_ok()));
         stats.executed(found.id, 1, 0, result.is_err().into());
         let mut output = Output::default();
         let mut reply = Reply::new(&mut output, client.proto());
@@ -160,7 +161,6 @@ pub(super) fn submit(
             (Ok(removed), Edit::Unset(_)) => reply.int(removed as i64),
             (Ok(_), _) => reply.ok(),
             (Err(text), _) => {
-                coordinator.iter().for_each(|coordinator| undo.apply(coordinator));
                 let error = Error::from(text);
                 reply.error(&error);
                 stats.error(error.code());

@@ -103,7 +103,10 @@ impl Budget {
 
     /// Lets memory stay at an earlier, higher limit while keys migrate to other nodes. 0 ends that.
     pub(crate) fn hold_surplus(&self, limit: u64) {
-        self.held_limit.store(limit, Relaxed);
+        if self.held_limit.swap(limit, Relaxed) != 0 && limit == 0 {
+            // Otherwise the surplus would stay until a write needs room.
+            self.end_grace();
+        }
     }
 
     pub(crate) fn held_limit(&self) -> u64 {

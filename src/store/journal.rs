@@ -24,7 +24,7 @@ pub(crate) enum Change<'a> {
     /// It was written.
     Written(&'a Outline<'a>),
     /// This command, executed at `now`, has changed its value. Without words, only its deadline has changed.
-    Edited { view: &'a Outline<'a>, now: u64, words: &'a [&'a [u8]] },
+    Edited { view: &'a Outline<'a>, now: u64, words: &'a [&'a [u8]], is_replayed: bool },
     /// It was deleted or evicted, or has expired.
     Removed,
 }

@@ -188,3 +188,37 @@ fn absolute_times_are_those_of_the_clock_as_it_is_set() {
         assert!(is_near(id.split('-').next().unwrap().parse().unwrap(), at - TTL_MS), "{id}");
     }
 }
+
+#[test]
+fn a_log_is_corrected_although_its_server_stops_right_after_the_step() {
+    let (site, flags) = (site_with_clocks([0; 4]), "--dir data --appendonly yes");
+    let server = site.alone(flags);
+    let batch = Batch::write(&mut server.conn(), "before");
+    write_clock(&site, 1, STEP_S);
+    stop(server);
+    batch.check(&mut site.alone(flags).conn());
+}
+
+#[test]
+fn three_servers_log_the_same_ids_of_streams() {
+    let (site, flags) = (site_with_clocks([0; 4]), "--appendonly yes");
+    let mut servers = site.three(flags);
+    (1..=3).for_each(|number| set_clock(&site, number, STEP_S));
+    let conn = &mut servers[0].conn();
+    for (number, other) in (1..=3).flat_map(|number| [(number, 0), (number, 1)]) {
+        wait_for("a rewrite", || info(&mut site.node(number, other), "aof_rewrites") > 0);
+    }
+    let read =
+        |conn: &mut Conn| ["{a}", "{b}", "{c}"].map(|key| run(conn, &format!("XRANGE {key} - +")));
+    ["{a}", "{b}", "{c}"]
+        .repeat(3)
+        .iter()
+        .for_each(|key| drop(run(conn, &format!("XADD {key} * f v"))));
+    let entries = read(conn);
+    run(conn, "WAITAOF 1 1 0");
+    servers.iter_mut().for_each(Server::kill);
+    // Only the log of a standby has the keys of this primary now.
+    fs::remove_dir_all(site.path("2/node-1")).unwrap();
+    let servers = [1, 2, 3].map(|number| site.machine(number, flags)).map(Starting::ready);
+    assert_eq!(read(&mut servers[0].conn()), entries);
+}

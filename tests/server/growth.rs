@@ -94,3 +94,15 @@ fn one_of_three_gets_a_lower_limit() {
     let left = run(&mut servers[0].conn(), "DBSIZE").int() as usize;
     assert!((count / 2..count * 3 / 4).contains(&left), "{left} of {count}");
 }
+
+#[test]
+fn what_fits_nowhere_after_a_restart_is_evicted_without_a_write() {
+    let site = Site::new();
+    let (first, count) = lone(&site, "");
+    stop(first);
+    let servers =
+        [1, 2, 3].map(|it| site.machine(it, "--maxmemory 5mb --replicas 0")).map(Starting::ready);
+    site.wait_even_with(&[1, 2, 3], 0);
+    wait_for("the limit", || info(&mut site.node(1, 0), "used_memory") <= 5 << 20);
+    assert!(run(&mut servers[0].conn(), "DBSIZE").int() as usize > count / 3);
+}

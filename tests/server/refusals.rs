@@ -72,10 +72,15 @@ fn a_user_who_may_delete_only_some_keys_deletes_none() {
 
 #[test]
 fn a_config_set_that_the_cluster_refuses_sets_no_parameter() {
-    let server = Server::lone(&[]);
+    let server = Server::lone(&["--requirepass", "old"]);
     let conn = &mut server.conn();
+    run(conn, "AUTH old");
     // This server has no directory for a log.
-    let refusal = conn.cmd("CONFIG SET timeout 77 appendonly yes");
+    let refusal = conn.cmd("CONFIG SET timeout 77 requirepass new appendonly yes");
     assert!(matches!(refusal, Value::Error(_)), "{refusal:?}");
     assert_eq!(setting(conn, "timeout"), "0");
+    assert!(server.conn().cmd("GET k").text().starts_with("NOAUTH"));
+    run(&mut server.conn(), "AUTH old");
+    run(conn, "CONFIG SET requirepass new maxmemory-samples 7");
+    run(&mut server.conn(), "AUTH new");
 }

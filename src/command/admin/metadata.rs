@@ -6,7 +6,7 @@ use crate::cluster::metadata::Edit;
 use crate::command::is_logging;
 use crate::command::row::Context;
 use crate::command::users::password_change;
-use crate::config::{Param, Setting, asks_for_log, find};
+use crate::config::{Kind, Param, Setting, asks_for_log, find};
 use crate::feature::{Feature, LEVEL};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
@@ -14,20 +14,28 @@ use crate::state::{Role, Server};
 pub(crate) const NOT_UPGRADED: &str = "ERR this cluster stores no users or settings yet: when all members run this \
                                        release, raise its feature level by `larder cluster upgrade`";
 
-/// The earlier values of the parameters that a CONFIG SET has changed before the cluster has accepted the others.
+/// The parameters of this server alone in a CONFIG SET that the cluster may still refuse.
 #[derive(Default)]
-pub(crate) struct Undo(Vec<(&'static Param, String)>);
+pub(crate) struct Undo {
+    /// The earlier values of those that are set already.
+    earlier: Vec<(&'static Param, String)>,
+    /// Passwords are set last, since their earlier values are not known.
+    secrets: Vec<(&'static Param, String)>,
+}
 
 impl Undo {
     fn keep(&mut self, server: &Server, changes: &[(&'static Param, &str)]) {
-        self.0.extend(changes.iter().map(|&(param, _)| (param, server.value_in_force(param))));
+        self.earlier.extend(changes.iter().map(|&(it, _)| (it, server.value_in_force(it))));
     }
 
-    /// Sets the parameters back, since the cluster has refused the edit.
-    pub(crate) fn apply(&self, server: &Server) {
-        let changes = self.0.iter().map(|(param, value)| (*param, value.as_str())).collect();
-        if let Err(error) = reconfigure(server, changes) {
-            tracing::warn!(error = %error.text(), "cannot undo a part of a CONFIG SET that was refused");
+    /// Sets the passwords if the cluster has stored the edit, and sets the other parameters back if not.
+    pub(crate) fn finish(&self, server: &Server, is_stored: bool) {
+        let changes = if is_stored { &self.secrets } else { &self.earlier };
+        let changes = Vec::from_iter(changes.iter().map(|(param, value)| (*param, value.as_str())));
+        if !changes.is_empty()
+            && let Err(error) = reconfigure(server, changes)
+        {
+            tracing::warn!(error = %error.text(), "cannot finish or undo a part of a CONFIG SET");
         }
     }
 }
@@ -61,8 +69,8 @@ pub(crate) fn edit(
         && server.users.default_user().is_defined()
     {
         // As in Redis, the password of a lone server replaces those of the user `default`, which is stored.
-        undo.keep(server, &changes);
         let (param, password) = changes.remove(at);
+        undo.keep(server, &changes);
         reconfigure(server, changes)?;
         coordinator.config.set(param, password)?;
         note_for_rewrite(&coordinator, param, password);
@@ -70,6 +78,13 @@ pub(crate) fn edit(
     }
     if edit.is_some() {
         changes.retain(|(param, _)| !param.is_of_cluster());
+        // If ACL defines the user `default`, the password is refused at once.
+        let is_late = |param: &Param| {
+            matches!(param.kind, Kind::Secret)
+                && !(Setting::Requirepass.is(param) && server.users.default_user().is_defined())
+        };
+        let secrets = changes.extract_if(.., |(param, _)| is_late(param));
+        undo.secrets.extend(secrets.map(|(param, value)| (param, value.to_owned())));
         undo.keep(server, &changes);
         reconfigure(server, changes)?;
     }

@@ -6,7 +6,7 @@
 
 use super::Retry;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
-use crate::command::{Found, Merge};
+use crate::command::{Found, Merge, config_changes, reconfigure};
 use crate::config::{Setting, find};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::dial::Full;
@@ -153,6 +153,14 @@ impl Coordinator {
                 nodes.retain(|node| !routes.table().nodes().contains(&node.addr));
                 if nodes.is_empty() {
                     return None;
+                }
+                // The parameters of this server come first, since they may be refused.
+                let own = config_changes(&call.server.config, args).and_then(|mut changes| {
+                    changes.retain(|(param, _)| !param.is_of_cluster());
+                    reconfigure(call.server, changes)
+                });
+                if let Err(error) = own {
+                    return Some(call.refuse(error));
                 }
                 let request = encoded(ArgsBuf::build(&words).args());
                 let patience =

@@ -45,7 +45,8 @@ impl Surplus {
         budget.allow_holds(table.members.len() > 1 && table.number(own).is_some());
         if budget.held_limit() == 0 {
             // Only a hold that begins with the load waits for further servers.
-            self.is_complete |= !is_busy && table.has_slots(own);
+            self.is_complete |= !is_busy
+                && (table.has_slots(own) || table.streams().any(|(_, it)| it.standby.id == own));
             self.changed_ms = None;
             return;
         }
@@ -63,9 +64,13 @@ impl Surplus {
             self.changed_ms = None;
         }
         let is_stalled = now_ms >= *self.changed_ms.get_or_insert(now_ms) + STALLED_MS;
+        if is_stalled && !std::mem::replace(&mut self.is_complete, true) {
+            // The servers that are there get their shares first.
+            self.changed_ms = None;
+            return;
+        }
         let is_handing_over = table.givers().iter().any(|&(_, giver)| Some(giver) == number);
         if is_stalled || self.is_complete && slots <= due && !is_busy && !is_handing_over {
-            self.is_complete = true;
             budget.hold_surplus(0);
             if budget.excess(0) > 0 {
                 tracing::warn!(

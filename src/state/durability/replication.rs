@@ -379,8 +379,13 @@ impl Replication {
     /// Makes the keys this node's own, to serve or to remove. The stream must be closed.
     pub(crate) fn release_copy(&self) {
         self.change(|state| (state.has_copy, state.is_spoilt) = (false, true));
-        self.store.budget.begin_grace();
-        self.store.budget.keep_all(false);
+        let budget = &self.store.budget;
+        // The former owner may have been handing over the keys beyond a lowered limit.
+        if (1..budget.used() as u64 / 5 * 4).contains(&budget.limit()) {
+            budget.hold_surplus(budget.used() as u64);
+        }
+        budget.begin_grace();
+        budget.keep_all(false);
         self.store.budget.horizon.set(COPY_HOLD, None);
     }
 

@@ -19,7 +19,8 @@ impl Keyspace<'_> {
     pub(crate) fn explain(&mut self, key: &[u8], words: &[&[u8]]) {
         if self.is_journaled() {
             let (store, hash, db, now) = self.prepare(key);
-            self.shard(hash).explain((db, key), Some(words), now, &store.budget);
+            let is_replayed = self.is_replaying;
+            self.shard(hash).explain((db, key), Some(words), now, is_replayed, &store.budget);
         }
     }
 

@@ -103,7 +103,7 @@ impl UndoLog {
         // The journal gets each value once, not for each patch.
         for (db, key) in patched {
             let (store, hash, _, now) = keyspace.prepare(&key);
-            keyspace.shard(hash).explain((db, &key[..]), None, now, &store.budget);
+            keyspace.shard(hash).explain((db, &key[..]), None, now, false, &store.budget);
         }
         keyspace.close_changes();
         keyspace.db = selected;

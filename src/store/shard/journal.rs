@@ -16,12 +16,13 @@ impl Shard {
         (db, key): (u8, &[u8]),
         words: Option<&[&[u8]]>,
         now: u64,
+        is_replayed: bool,
         budget: &Budget,
     ) {
         let all = &mut self.followers.journal.open;
         let of_key = all.extract_if(.., |open| open.db == db && *open.key == *key);
         if let Some(open) = of_key.max_by_key(|open| open.extent) {
-            self.report(&open, words, now, budget);
+            self.report(&open, words, now, is_replayed, budget);
         }
     }
 
@@ -37,12 +38,19 @@ impl Shard {
     #[inline(never)]
     fn report_all(&mut self, now: u64, budget: &Budget) {
         let mut all = std::mem::take(&mut self.followers.journal.open);
-        all.drain(..).for_each(|open| self.report(&open, None, now, budget));
+        all.drain(..).for_each(|open| self.report(&open, None, now, false, budget));
         all.shrink_to(OPEN_KEPT);
         self.followers.journal.open = all;
     }
 
-    fn report(&mut self, open: &Open, words: Option<&[&[u8]]>, now: u64, budget: &Budget) {
+    fn report(
+        &mut self,
+        open: &Open,
+        words: Option<&[&[u8]]>,
+        now: u64,
+        is_replayed: bool,
+        budget: &Budget,
+    ) {
         let (&Open { hash, db, ref key, extent }, tag) = (open, self.tags.of(open.db));
         let found = self.index.find(hash, |handle| self.entries.is(handle, tag, key));
         let Some(handle) = found else { return };
@@ -50,8 +58,8 @@ impl Shard {
         encoded.clear();
         let view = &self.outline(handle, now, budget);
         let change = match (extent, words) {
-            (Extent::Deadline, _) => Change::Edited { view, now, words: &[] },
-            (Extent::InPlace, Some(words)) => Change::Edited { view, now, words },
+            (Extent::Deadline, _) => Change::Edited { view, now, words: &[], is_replayed },
+            (Extent::InPlace, Some(words)) => Change::Edited { view, now, words, is_replayed },
             _ => Change::Written(view),
         };
         let Taps { taps, pause, .. } = &self.followers.journal;

@@ -238,7 +238,7 @@ impl Shard {
     ) -> bool {
         let journaled = self.tags.db(name.tag).filter(|_| !self.followers.journal.is_empty());
         if let Some(db) = journaled {
-            self.explain((db, name.key), None, now, budget);
+            self.explain((db, name.key), None, now, false, budget);
         }
         let notified = self.tags.db(name.tag).filter(|_| self.parts.events.wants_fields());
         let mut removed = Vec::new();
@@ -253,7 +253,7 @@ impl Shard {
         if let Some(db) = journaled {
             let mut words = vec![b"HDEL", name.key];
             words.extend(removed.iter().map(Vec::as_slice));
-            self.explain((db, name.key), Some(&words), now, budget);
+            self.explain((db, name.key), Some(&words), now, false, budget);
         }
         self.stats.expired_fields += fields as u64;
         self.notify(Classes::HASH, "hexpired", name.tag, name.key);

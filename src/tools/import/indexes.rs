@@ -75,7 +75,11 @@ pub(super) fn create(
 }
 
 /// Deletes the keys of an index. Not every source passes these deletions on, and only the importer may write to the target.
-pub(super) fn delete_keys(target: &mut Target, index: &[u8]) -> Result<()> {
+pub(super) fn delete_keys(
+    target: &mut Target,
+    index: &[u8],
+    mut deleted: impl FnMut(&[u8]),
+) -> Result<()> {
     loop {
         let page =
             ask(target, &[b"FT.SEARCH", index, b"*", b"NOCONTENT", b"LIMIT", b"0", b"10000"])?;
@@ -91,6 +95,7 @@ pub(super) fn delete_keys(target: &mut Target, index: &[u8]) -> Result<()> {
         }
         keys.iter()
             .filter_map(Reply::text)
+            .inspect(|key| deleted(key))
             .try_for_each(|key| target.apply(None, (0, key), &[b"UNLINK", key]))?;
     }
 }

@@ -5,7 +5,7 @@
 //! offset, it stores the value, and repeats commands for the key again.
 
 use super::loader::Loader;
-use super::skipped::name_key;
+use super::skipped::{Name, name_key};
 use super::target::dumped;
 use super::wire::{Wire, field, items, open_source, text};
 use crate::client::ClientOptions;
@@ -18,19 +18,6 @@ use std::collections::BTreeMap;
 
 /// The source has to buffer the values of so many keys.
 const BATCH_KEYS: usize = 200;
-
-/// A key and its database.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Name {
-    pub(super) db: u64,
-    pub(super) key: Vec<u8>,
-}
-
-impl Name {
-    pub(super) fn new(db: u64, key: &[u8]) -> Self {
-        Name { db, key: key.to_vec() }
-    }
-}
 
 /// A key as the source had it, with its payload and deadline if it existed.
 struct Fetched {
@@ -50,6 +37,8 @@ pub(super) struct Refetch {
     /// The target has confirmed the commands up to this offset, or their keys are stale.
     pub(super) confirmed: u64,
     wire: Option<Wire>,
+    /// The most keys that are read together. A node of Redis Cluster allows only one slot in a transaction.
+    batch_keys: usize,
 }
 
 impl Refetch {
@@ -62,6 +51,7 @@ impl Refetch {
             fetched_at: 0,
             confirmed: offset,
             wire: None,
+            batch_keys: BATCH_KEYS,
         }
     }
 
@@ -119,16 +109,22 @@ impl Refetch {
         let from = self.next.take().filter(|it| self.stale.range(it..).next().is_some());
         let from = from.unwrap_or(Name::new(0, b""));
         let mut names = self.stale.range(from..).map(|(name, _)| name.clone());
-        let batch: Vec<_> = names.by_ref().take(BATCH_KEYS).collect();
+        let batch: Vec<_> = names.by_ref().take(self.batch_keys).collect();
         self.next = names.next();
         let Some(first) = batch.first() else { return Ok(()) };
-        (self.fetched, self.fetched_at) =
-            self.with_source(|wire| read(wire, &batch)).with_context(|| {
-                format!(
-                    "Larder cannot repeat a write to {}, and cannot fetch that key instead",
-                    name_key(first.db, &first.key)
-                )
-            })?;
+        match self.with_source(|wire| read(wire, &batch)) {
+            Err(error) if batch.len() > 1 && error.to_string().contains("CROSSSLOT") => {
+                self.batch_keys = 1;
+            }
+            read => {
+                let name = name_key(first.db, &first.key);
+                (self.fetched, self.fetched_at) = read.with_context(|| {
+                    format!(
+                        "Larder cannot repeat a write to {name}, and cannot fetch that key instead"
+                    )
+                })?;
+            }
+        }
         Ok(())
     }
 

@@ -2,9 +2,9 @@
 
 use super::indexes::{self, Change};
 use super::propagated::{self, number};
-use super::refetch::{Name, Refetch};
+use super::refetch::Refetch;
 use super::scratch::Scratch;
-use super::skipped::name_key;
+use super::skipped::{Name, name_key};
 use super::target::Target;
 use super::{across, documents};
 use crate::command::{Across, Action, Found};
@@ -142,7 +142,9 @@ impl Replay {
             Change::Create => indexes::create(target, name, &Vec::from_iter(args.from(2))),
             Change::Drop => indexes::remove(target, name),
             Change::DropWithKeys => {
-                indexes::delete_keys(target, name).and_then(|()| indexes::remove(target, name))
+                // The source's index may have had other keys, so the source is asked about each.
+                indexes::delete_keys(target, name, |key| self.refetch.add(Name::new(0, key)))?;
+                indexes::remove(target, name)
             }
             Change::Alter | Change::Opaque => {
                 let all = self.refetch.with_source(indexes::read)?;

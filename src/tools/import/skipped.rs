@@ -9,6 +9,19 @@ const NAMED_MAX: u64 = 100;
 /// Bytes of a name that are shown.
 const NAME_MAX: usize = 200;
 
+/// A key and its database.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Name {
+    pub(super) db: u64,
+    pub(super) key: Vec<u8>,
+}
+
+impl Name {
+    pub(super) fn new(db: u64, key: &[u8]) -> Self {
+        Name { db, key: key.to_vec() }
+    }
+}
+
 /// Names a key in a message.
 pub(super) fn name_key(db: u64, name: &[u8]) -> String {
     let (shown, more) = if name.len() > NAME_MAX { (&name[..NAME_MAX], "...") } else { (name, "") };

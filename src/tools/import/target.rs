@@ -3,8 +3,7 @@
 use super::Rules;
 use super::lease::{ImportLease, explain};
 use super::propagated::is_harmless;
-use super::refetch::Name;
-use super::skipped::{Skipped, name_key};
+use super::skipped::{Name, Skipped, name_key};
 use super::wire::{Wire, databases, field, items, text};
 use crate::client::ClientOptions;
 use crate::client::human::thousands;
