@@ -347,13 +347,14 @@ fn indexes_are_created_and_dropped_as_at_the_source() {
         run(from, &format!("HSET {name}1 n 1"));
         run(from, &format!("DEBUG REPLICATE {create} {name} PREFIX 1 {name} SCHEMA n NUMERIC"));
     }
-    run(from, "DEBUG REPLICATE _FT._DROPINDEXIFX b DD");
+    // The source has deleted this key without passing that on. It still has b1.
+    run(from, "DEBUG REPLICATE HSET b2 n 1; DEBUG REPLICATE _FT._DROPINDEXIFX b DD");
     run(from, "HSET a2 n 1");
     importer.catch_up(from);
     importer.finish();
     let to = &mut target.conn();
     assert!(to.cmd("FT._LIST").items().iter().map(Value::text).eq(["a"]));
-    assert_eq!((to.cmd("FT.SEARCH a @n==1").items()[0].int(), to.cmd("DBSIZE").int()), (2, 2));
+    assert_eq!((to.cmd("FT.SEARCH a @n==1").items()[0].int(), to.cmd("DBSIZE").int()), (2, 3));
 }
 
 #[test]

@@ -140,11 +140,12 @@ fn files_have_the_times_of_the_clock_as_it_is_set() {
         let mut server = site.alone(&flags);
         let conn = &mut server.conn();
         let before = Batch::write(conn, "before");
+        let rewrites = flags.contains("appendonly").then(|| info(conn, "aof_rewrites"));
         set_clock(&site, 1, step_s);
         let after = Batch::write(conn, "after");
         let streams = run(conn, "XRANGE x:after:0 - +");
-        if flags.contains("appendonly") {
-            wait_for("a rewrite", || info(conn, "aof_rewrites") > 0);
+        if let Some(rewrites) = rewrites {
+            wait_for("a rewrite", || info(conn, "aof_rewrites") > rewrites);
             wait_for("its end", || info(conn, "aof_rewrite_in_progress") == 0);
             run(conn, "WAITAOF 1 0 0");
             server.kill();
@@ -203,11 +204,14 @@ fn a_log_is_corrected_although_its_server_stops_right_after_the_step() {
 fn three_servers_log_the_same_ids_of_streams() {
     let (site, flags) = (site_with_clocks([0; 4]), "--appendonly yes");
     let mut servers = site.three(flags);
+    let rewrites = || {
+        let nodes = (1..=3).flat_map(|number| [0, 1].map(|other| site.node(number, other)));
+        Vec::from_iter(nodes.map(|mut node| info(&mut node, "aof_rewrites")))
+    };
+    let before = rewrites();
     (1..=3).for_each(|number| set_clock(&site, number, STEP_S));
+    wait_for("rewrites", || rewrites().iter().zip(&before).all(|(now, before)| now > before));
     let conn = &mut servers[0].conn();
-    for (number, other) in (1..=3).flat_map(|number| [(number, 0), (number, 1)]) {
-        wait_for("a rewrite", || info(&mut site.node(number, other), "aof_rewrites") > 0);
-    }
     let read =
         |conn: &mut Conn| ["{a}", "{b}", "{c}"].map(|key| run(conn, &format!("XRANGE {key} - +")));
     ["{a}", "{b}", "{c}"]
