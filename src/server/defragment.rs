@@ -68,6 +68,11 @@ impl Defragmenter {
         }
     }
 
+    /// Returns how many of the allocator's holes the last pass has left. Evicting keys for the others would be in vain.
+    pub(super) fn lasting_holes(&self) -> u64 {
+        self.holes_left
+    }
+
     fn is_due(&mut self, budget: &Budget, holes: u64) -> bool {
         let tolerated = budget.tolerated_holes();
         if holes <= tolerated || budget.used() as u64 + holes <= budget.limit() {

@@ -133,8 +133,8 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
             let matters = limit > 0 && store.budget.used() as u64 > limit / 8;
             let (allocated, active, _) = if matters { process::allocator() } else { (0, 0, 0) };
             let holes = active.saturating_sub(allocated);
-            store.budget.hold_back(if is_full { holes } else { 0 });
             defragmenter.check(&node, holes);
+            store.budget.hold_back(if is_full { defragmenter.lasting_holes() } else { 0 });
         }
         // Keys that are due but stay must not shorten the pause below.
         let active = server.active_expire.load(Relaxed) && !store.budget.is_paused(now);

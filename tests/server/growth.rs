@@ -66,6 +66,8 @@ fn the_first_server_restarts_and_the_others_follow_one_by_one() {
     let (first, count) = lone(&site, "");
     stop(first);
     let first = site.machine(1, "--maxmemory 12mb").ready();
+    // The earlier limit still has room for these.
+    (0..200).for_each(|it| drop(run(&mut first.conn(), &format!("SET new:{it} {it:01000}"))));
     assert_kept(&mut first.conn(), count);
     let _second = site.machine(2, "--maxmemory 12mb").ready();
     site.wait_status(1, |status| status["machines"][1]["slots"].as_u64() > Some(5000));

@@ -382,7 +382,7 @@ impl Replication {
         let budget = &self.store.budget;
         // The former owner may have been handing over the keys beyond a lowered limit.
         if (1..budget.used() as u64 / 5 * 4).contains(&budget.limit()) {
-            budget.hold_surplus(budget.used() as u64);
+            budget.hold_surplus(budget.held_limit().max(budget.used() as u64));
         }
         budget.begin_grace();
         budget.keep_all(false);

@@ -12,12 +12,14 @@ use crate::client::ClientOptions;
 use crate::client::reply::Reply;
 use crate::dump::rdb::{Key, Record};
 use crate::resp::Args;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// The source has to buffer the values of so many keys.
 const BATCH_KEYS: usize = 200;
+const PERMISSIONS: &str =
+    "the source's user needs ~* +multi +exec +select +dump +pexpiretime +info +command|getkeys";
 
 /// A key as the source had it, with its payload and deadline if it existed.
 struct Fetched {
@@ -100,7 +102,13 @@ impl Refetch {
         let words = Vec::from_iter([&b"COMMAND"[..], b"GETKEYS"].into_iter().chain(args.from(0)));
         self.with_source(|wire| {
             wire.queue(&words);
-            Ok(items(&wire.receive()?).iter().filter_map(Reply::text).map(Vec::from).collect())
+            let reply = wire.receive()?;
+            ensure!(
+                !text(&reply).starts_with("NOPERM"),
+                "the source has run {}, which Larder does not know; to fetch its keys, {PERMISSIONS}",
+                args.at(0).escape_ascii()
+            );
+            Ok(items(&reply).iter().filter_map(Reply::text).map(Vec::from).collect())
         })
     }
 
@@ -158,8 +166,6 @@ impl Refetch {
 
 /// Reads keys and the source's offset at one moment.
 fn read(wire: &mut Wire, names: &[Name]) -> Result<(Vec<Fetched>, u64)> {
-    const PERMISSIONS: &str =
-        "the source's user needs ~* +multi +exec +select +dump +pexpiretime +info";
     // This comes first, since reading a key that has expired adds its deletion to the stream.
     wire.queue_line("MULTI");
     wire.queue_line("INFO replication");
