@@ -88,6 +88,7 @@ impl Coordinator {
         let mut tables = cluster.routes.subscribe();
         router.adopt(tables.borrow_and_update().clone());
         spawn_local(router.clone().follow(tables));
+        spawn_local(transaction::batch::follow(router.clone()));
         spawn_local(router.clone().follow_rules(colocation::notices()));
         Self::begin(router, server, worker)
     }

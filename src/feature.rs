@@ -4,7 +4,7 @@
 //! until all members run a release that has it, and the operator has run `larder cluster upgrade`.
 
 /// The highest feature level that this release supports.
-pub(crate) const LEVEL: u16 = 3;
+pub(crate) const LEVEL: u16 = 4;
 
 /// What a cluster may do only from some feature level on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +35,8 @@ pub(crate) enum Feature {
     BloomFilters,
     /// The indexes of search.
     Search,
+    /// Several requests commit as one transaction, and transactions read from copies of their keys.
+    Batches,
 }
 
 impl Feature {
@@ -47,6 +49,7 @@ impl Feature {
             Terms | AppendOnlyFiles | ColocationChanges => 2,
             CompletionRecords | VoterPlacement | SparseRegistry => 3,
             Documents | BloomFilters | Search => 3,
+            Batches => 4,
         }
     }
 

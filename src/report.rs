@@ -19,7 +19,7 @@ pub(crate) use interval::Interval;
 pub(crate) use merge::NodeStatistics;
 pub use render::Form;
 pub(crate) use standbys::{Pair, Standbys};
-pub(crate) use transactions::{AutomaticRule, Candidate, Transactions};
+pub(crate) use transactions::{AutomaticRule, AwaitedKey, Candidate, Transactions};
 
 use crate::stats::Snapshot;
 use crate::store::FillStats;

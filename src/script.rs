@@ -16,6 +16,7 @@ mod engine;
 mod guard;
 mod header;
 mod known;
+pub(crate) mod lexer;
 mod library;
 mod libs;
 mod loading;

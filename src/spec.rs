@@ -213,6 +213,8 @@ pub mod flag {
     pub(crate) const NAMES_DB: u64 = 1 << 49;
     /// Takes or ends the fill lease of its key. Other writes void that lease.
     pub(crate) const FILLS: u64 = 1 << 50;
+    /// Although Redis calls its reply nondeterministic, that depends only on the value and the time.
+    pub(crate) const BY_TIME: u64 = 1 << 36;
     /// May trim the stream that it adds to.
     pub(crate) const TRIMS: u64 = 1 << 32;
     /// Redis allows it while it loads its data. Only COMMAND uses this flag and the next two.
@@ -439,6 +441,16 @@ impl Spec {
     pub(crate) fn is_plain_read(&self) -> bool {
         self.flags & (flag::READONLY | flag::FILLS | flag::BLOCKING) == flag::READONLY
             && self.lock == Lock::Keys
+    }
+
+    /// Returns whether it has the same reply and effect with copies of its keys in another store, at the same time.
+    pub(crate) fn works_on_copies(&self) -> bool {
+        let is_deterministic = !self.has(tip::ANY_OUTPUT) || self.has(flag::BY_TIME);
+        // The layout of a stream depends on parameters of its node, and its IDs on that node's clock.
+        is_deterministic
+            && self.lock == Lock::Keys
+            && !matches!(self.group, Group::Stream | Group::Server)
+            && self.flags & (flag::FILLS | flag::NAMES_DB) == 0
     }
 
     /// Returns the name of its group for people. `full_name` is its own name, or that of its container.

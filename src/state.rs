@@ -24,6 +24,7 @@ pub(crate) use crate::config::{Atomicity, SyncPolicy};
 pub(crate) use auth::access::PROCESS_SECRET;
 pub(crate) use auth::logins::Logins;
 pub use auth::user::User;
+pub(crate) use blocking::Stock;
 pub use blocking::awaited::Awaited;
 pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub use blocking::{BlockingRequest, Layout};

@@ -120,6 +120,8 @@ pub(crate) enum Action {
     RandomPop,
     /// Sets a key if its fill lease holds.
     Fill,
+    /// Returns a value for another node.
+    FetchValue,
     /// Stores a value that comes from another node.
     PutValue,
     /// Stores a piece of an importer's large value.

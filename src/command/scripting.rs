@@ -2,6 +2,7 @@
 
 mod attempt;
 mod caller;
+pub(crate) mod confinement;
 mod engines;
 pub(super) mod functions;
 pub(crate) mod libraries;

@@ -11,6 +11,7 @@ mod leaving;
 mod lookups;
 mod order;
 mod peers;
+mod queueing;
 mod replicas;
 mod scanning;
 mod searching;
@@ -28,6 +29,7 @@ use super::plan::merge::{Join, merged};
 use super::plan::users::{NOT_ENFORCED, as_user, carried};
 use super::plan::{self, Envelope, Part, Planned, Stop};
 use super::router::LinkChoice;
+use super::router::scheduler::Role;
 use super::router::scripts::{self, Lookup};
 use super::router::waiting::Request;
 use super::transaction::queue;
@@ -44,6 +46,10 @@ use bytes::Bytes;
 use export::Nodes;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+
+/// After so many requests on links of a higher class than they need, a client waits for its replies once. A client that
+/// always has some pending would otherwise stay on those links for good.
+const RAISED_MAX: u16 = 1024;
 
 /// What a request waits for while its connection retries it. A coordinator keeps nothing else in [`Call::pending`].
 enum Retry {
@@ -147,7 +153,7 @@ impl Coordinator {
             Err(Stop::Wait) => return self.wait_for_one(call, found, args, since),
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };
-        let link = routes.link(node, call.session.proto(), class);
+        let link = routes.link(node, call.session.proto(), call.session.link_class);
         if !link.accepts() {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
@@ -203,11 +209,22 @@ impl Coordinator {
         session.in_flight.only_reads && (self.router.has_pairs() || syncs())
     }
 
-    /// Returns whether a request may use links of this class now. Waiting costs little: while a large reply is
-    /// expected, no other request of the client is executed anyway (`Replies::has_room`).
+    /// Returns whether a request of this class may be sent now, on the links of `Session::link_class`. While replies are
+    /// pending, a client stays on its links, so that no request overtakes another. It only waits to go up in rank.
     #[inline]
     fn is_in_turn(call: &mut Call<'_>, class: Class) -> bool {
-        switch_links(call.replies, &mut call.session.link_class, class)
+        let session = &mut *call.session;
+        if session.link_class == class {
+            return true;
+        }
+        if call.replies.borrow().waiting() == 0 {
+            (session.link_class, session.in_flight.raised) = (class, 0);
+            return true;
+        }
+        let may_stay =
+            class.rank() < session.link_class.rank() && session.in_flight.raised < RAISED_MAX;
+        session.in_flight.raised += u16::from(may_stay);
+        may_stay
     }
 
     /// Executes a plan for a request that was first tried at `since`.
@@ -414,7 +431,7 @@ impl Coordinator {
             return Outcome::Wait;
         }
         let since = Self::first_try(call);
-        let planned = self.router.plan(class, found, call.session.db(), args);
+        let planned = self.router.plan(call.session.link_class, found, call.session.db(), args);
         self.run_plan(call, found, args, since, planned)
     }
 }
@@ -442,12 +459,19 @@ impl Service for Coordinator {
         &args: &Args<'_>,
         route_key: u64,
     ) -> Outcome {
-        // Scripts keep their order themselves.
-        if order::is_at_stake(call)
-            && found.row.run.runs.is_none()
-            && !self.keeps_order(call, std::iter::once((found, args)))
-        {
-            return Outcome::Wait;
+        if order::is_at_stake(call) {
+            if Self::has_queued(call) {
+                return self.execute_behind_queued(call, found, args);
+            }
+            // Scripts keep their order themselves.
+            if found.row.run.runs.is_none() {
+                if Self::prefers_batch(call) && self.may_queue(call, found, args) {
+                    return self.queue_request(call, (found, args), Role::Transaction, None);
+                }
+                if !self.keeps_order(call, std::iter::once((found, args))) {
+                    return Outcome::Wait;
+                }
+            }
         }
         if call.session.caching.is_some() {
             return self.execute_tracked(call, found, args, route_key);
@@ -456,6 +480,10 @@ impl Service for Coordinator {
     }
 
     fn execute_queue(&self, (): &mut (), call: &mut Call<'_>, queue: Queue) -> Outcome {
+        let queue = match self.queue_exec(call, queue) {
+            Ok(outcome) => return outcome,
+            Err(queue) => queue,
+        };
         if order::is_at_stake(call) && !self.keeps_order(call, queued(&queue)) {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;

@@ -9,6 +9,7 @@ mod planner;
 pub(super) mod publishing;
 pub(super) mod returned;
 mod routes;
+pub(super) mod scheduler;
 pub(super) mod scope;
 pub(super) mod scripts;
 pub(super) mod subscriptions;
@@ -23,6 +24,7 @@ use super::link::deliver::Target;
 use super::link::holding::TAKEOVER_MAX;
 use super::link::tracker::Tracker;
 use super::link::unsent::Unsent;
+use super::link::waiters::Pool;
 use super::plan::gather::{Answer, Caller, Gather, Sink};
 use super::plan::merge::Join;
 use super::plan::{Part, Planned, Stop};
@@ -37,6 +39,7 @@ use crate::task::spawn_local;
 use bytes::Bytes;
 use returned::Returned;
 use routes::Routes;
+use scheduler::Scheduler;
 use scripts::Lookups;
 use std::cell::{Ref, RefCell};
 use std::collections::HashMap;
@@ -96,6 +99,10 @@ pub(crate) struct Router {
     pub(super) lookups: Lookups,
     /// Shared by all routers of the worker.
     pub(super) returned: Rc<Returned>,
+    /// Only that of the router with the links of all clients is used.
+    pub(super) scheduler: Scheduler,
+    /// The same holds for the pools of blocked clients, by their database and request.
+    pub(super) pools: RefCell<HashMap<Bytes, Rc<Pool>>>,
 }
 
 impl Router {
@@ -120,6 +127,8 @@ impl Router {
             shared: Weak::new(),
             returned: Rc::default(),
             lookups: Lookups::default(),
+            scheduler: Scheduler::default(),
+            pools: RefCell::default(),
         })
     }
 
@@ -139,6 +148,8 @@ impl Router {
             shared: Rc::downgrade(self),
             returned: self.returned.clone(),
             lookups: Lookups::default(),
+            scheduler: Scheduler::default(),
+            pools: RefCell::default(),
         });
         own.adopt(self.routes().shared_table());
         own.routes.borrow_mut().next = self.routes().next.clone();

@@ -1,9 +1,10 @@
 //! Transactions across nodes, at their coordinator. `txn` repeats an `attempt`, which locks slots and commits. The other
-//! modules execute a command, a queue or a script within an attempt.
+//! modules execute a command, a queue or a script within an attempt, and `batch` several of those.
 //! Which requests need one is decided by `router/scope.rs`.
 
 mod across;
 pub(super) mod attempt;
+pub(super) mod batch;
 pub(super) mod command;
 pub(super) mod queue;
 mod script;

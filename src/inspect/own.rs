@@ -1,6 +1,8 @@
 //! Builds a server's own report.
 
+use super::keys::shown;
 use crate::config::Setting;
+use crate::report::AwaitedKey;
 use crate::report::{
     Cache, Candidate, CommandReport, Form, Latency, ReportingServer, Savings, Statistics, Traffic,
     Transactions,
@@ -105,6 +107,15 @@ impl Transactions {
             committed: stats.committed.load(Relaxed),
             failed: stats.failed.load(Relaxed),
             conflicts: stats.conflicts.load(Relaxed),
+            batches: stats.batches.load(Relaxed),
+            batched_requests: stats.batched.load(Relaxed),
+            largest_batch: stats.largest_batch.load(Relaxed),
+            awaited_keys: stats
+                .awaited()
+                .into_iter()
+                .map(|(key, waits)| AwaitedKey { key: shown(&key), waits })
+                .collect(),
+            pipeline_waits: stats.pipeline_waits.load(Relaxed),
             parts_locked,
             parts_in_doubt,
             parts: Vec::new(),

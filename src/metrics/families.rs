@@ -296,6 +296,15 @@ impl Families {
         );
         let help = "Attempts that met the locks of another transaction, and were repeated";
         self.one(("larder_transaction_conflicts", None, help), counter(all.conflicts));
+        let help = "Commits of one or more requests that would have waited for each other";
+        self.one(("larder_transaction_batches", None, help), counter(all.batches));
+        let help = "Requests that were committed in batches";
+        self.one(
+            ("larder_transaction_batched_requests", None, help),
+            counter(all.batched_requests),
+        );
+        let help = "Times that a request waited for the replies to earlier ones of its connection";
+        self.one(("larder_pipeline_waits", None, help), counter(all.pipeline_waits));
     }
 
     fn compression(&mut self, all: &Savings) {

@@ -202,7 +202,11 @@ impl Local {
         // A later reply gets its holds when it is ready. Behind others, that could be long after a failover.
         if (row.run.wait.is_some() || row.run.walk.is_some()) && call.replies.borrow().waiting() > 0
         {
-            return Some(Outcome::Wait);
+            match row.run.wait.map(|wait| wait(args)) {
+                None => return None,
+                Some(Ok(Some(_))) => return Some(Outcome::Wait),
+                Some(_) => {}
+            }
         }
         if row.run.wait.is_some() && !waiters().is_empty() {
             // It would overtake the clients that wait for a notification, which only the coordinator prevents.
@@ -243,13 +247,12 @@ impl Local {
         found: Found,
         args: Args<'_>,
     ) -> Option<Outcome> {
-        // It may publish to other nodes, and must not overtake the client's requests there.
-        if call.replies.borrow().waiting() > 0 {
-            return Some(Outcome::Wait);
-        }
-        if !self.has_code(call, index, found, args) || self.coordinator.was_returned(found, args) {
+        if !self.coordinator.may_try_locally(call, found, args)
+            || !self.has_code(call, index, found, args)
+        {
             return None;
         }
+        call.session.in_flight.prefers_batch = false;
         let may_return = call.server.atomicity() != Atomicity::Node;
         call.session.trial = if may_return { Trial::Running } else { Trial::Executed };
         let outcome = self.execute_at((held, index), call, (found, args, 0));
@@ -274,8 +277,10 @@ impl Local {
             && call.server.atomicity() != Atomicity::Strict;
         let outcome = execute(call);
         if !matches!(outcome, Outcome::Done { .. }) {
-            call.session.in_flight.remote_by =
-                may_be_passed.then(|| self.coordinator.router().table_number());
+            let in_flight = &mut call.session.in_flight;
+            in_flight.remote_by =
+                (may_be_passed && !in_flight.are_scripts && !in_flight.are_queued)
+                    .then(|| self.coordinator.router().table_number());
         }
         outcome
     }
@@ -371,8 +376,8 @@ impl Service for Local {
             }
         }
         // To queue a request for a link takes no longer than to execute one. All else may take long.
-        let is_remote = place == Place::Remote && !is_script;
-        if !is_remote {
+        let is_remote = place == Place::Remote;
+        if !is_remote || is_script {
             held.leave();
         }
         self.forward(call, is_remote, |call| {
@@ -386,8 +391,10 @@ impl Service for Local {
         call: &mut Call<'_>,
         queue: Queue,
     ) -> Outcome {
-        if let Some(index) = self.coordinator.node_of_queue(call.session, &queue)
+        if let Some(index) = self.coordinator.node_of_queue(call, &queue)
             && !self.needs_link(call, index)
+            // Where other nodes take part, it is faster to follow the earlier requests on their link.
+            && (self.is_in_turn(call) || held.sole.is_some() || call.session.watching.is_some())
         {
             if !self.is_in_turn(call) {
                 call.session.queue = Some(Box::new(queue));
@@ -411,7 +418,8 @@ impl Service for Local {
             }
         }
         held.leave();
-        self.forward(call, false, |call| self.coordinator.execute_queue(&mut (), call, queue))
+        let is_remote = self.coordinator.router().is_remote(&queue);
+        self.forward(call, is_remote, |call| self.coordinator.execute_queue(&mut (), call, queue))
     }
 
     fn admit<'a>(

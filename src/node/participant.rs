@@ -6,6 +6,7 @@
 //! blocked clients need not know of transactions.
 
 mod apply;
+mod batch;
 mod condense;
 mod draft;
 mod listing;
@@ -13,16 +14,17 @@ mod listing;
 use super::member::NO_LEASE;
 use super::{Node, intake, recording};
 use crate::cluster::commit::{Commit, Party};
-use crate::cluster::failover::records::REPLY_BYTES_MAX;
 use crate::cluster::{Fence, now_ms, slot_of};
 use crate::command::{Action, NO_PARTS, flag, lookup};
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::server::{Call, Outcome, Session, sleep};
 use crate::state::NodeHandle;
 use crate::state::colocation;
-use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb, number};
+use crate::state::transactions::ledger::verb::{
+    ClientMode, Locking, Replying, VALUE_SETTINGS, Verb, number,
+};
 use crate::state::transactions::ledger::{ABORTED, Claim, Slots, Step};
-use crate::stats::clock::from_unix;
+use crate::stats::clock::{from_unix, to_unix};
 use crate::store::{Policy, Store};
 use crate::task::spawn_local;
 use draft::Drafter;
@@ -31,6 +33,16 @@ use std::time::Duration;
 
 /// Interval between reviews of the ledger, while it has branches.
 const REVIEW: Duration = Duration::from_millis(10);
+/// Without its coordinator, a commit leaves out the reads that follow so many bytes of replies.
+const UNREAD_BYTES_MAX: usize = 64 << 20;
+
+/// The fields of [`Verb::Add`].
+struct Added<'a> {
+    replying: Replying,
+    mode: ClientMode,
+    member: u16,
+    events: &'a [u8],
+}
 
 impl Node {
     /// Makes this worker end the branches that their coordinators leave behind.
@@ -78,6 +90,7 @@ impl Node {
                 let run = ledger.open(client.clone(), call.session.gate().ok_or(NO_PARTS)?);
                 // Its requests name their tables themselves.
                 call.session.forget_routes(server);
+                call.session.carries_transactions = true;
                 reply.bulk(&Party { node: cluster.id, run, link: client.id }.encode());
                 return Ok(());
             }
@@ -132,20 +145,29 @@ impl Node {
                     return Ok(());
                 }
             }
-            Verb::Probe { db, kind, key } => {
+            Verb::Probe { db, kind, key } | Verb::Count { db, kind, key } => {
                 // `work` refuses a branch without locks. The coordinator cannot tell an aborted wait from a granted
                 // lock, and would otherwise answer its client from a key that another transaction has locked.
-                return ledger.work(id, |_| self.probe(call.now, (db, key), kind, reply));
+                let stock = ledger.work(id, |_| self.stock(call.now, (db, key), kind))?;
+                stock.reply(matches!(verb, Verb::Count { .. }), reply);
+                return Ok(());
             }
-            Verb::Add { is_queued, mode, events } => {
-                return self.add(
-                    call,
-                    (id, &fence),
-                    (is_queued, mode, events),
-                    args.inner(command_at),
-                    reply,
-                );
+            Verb::Add { replying, mode, member, events } => {
+                let added = Added { replying, mode, member, events };
+                return self.add(call, (id, &fence), added, args.inner(command_at), reply);
             }
+            Verb::Clock => {
+                let now = ledger.work(id, |work| Ok(*work.now.get_or_insert(call.now)))?;
+                reply.array(1);
+                reply.array(1 + VALUE_SETTINGS.len());
+                reply.int(to_unix(now) as i64);
+                VALUE_SETTINGS.iter().for_each(|&it| reply.int(server.config.number_of(it) as i64));
+                return Ok(());
+            }
+            Verb::Advance { ms } => ledger.work(id, |work| {
+                work.now = work.now.map(|now| now.saturating_add(ms));
+                Ok(())
+            })?,
             Verb::Track { client, key } => ledger.work(id, |work| {
                 work.tracker = client;
                 if let Some(key) = key {
@@ -161,6 +183,7 @@ impl Node {
                 let keeps_outcome = server.hides_failovers();
                 ledger.work(id, |work| {
                     work.keeps_outcome = keeps_outcome;
+                    batch::check_waiters(server, work)?;
                     match needs_room || work.receives_value {
                         true => apply::make_room(node, work, call.now),
                         false => Ok(()),
@@ -186,7 +209,7 @@ impl Node {
         &self,
         call: &mut Call<'_>,
         (id, fence): (u64, &Fence),
-        (is_queued, mode, events): (bool, ClientMode, &[u8]),
+        Added { replying, mode, member, events }: Added<'_>,
         command: Args<'_>,
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
@@ -207,7 +230,12 @@ impl Node {
         if is_importing {
             intake::admit(node, call, found, command)?;
         }
+        let (is_queued, is_drafted) = (replying == Replying::AtCommit, replying == Replying::Now);
         node.ledger.work(id, |work| {
+            if is_queued && member > 0 {
+                batch::count_reply(&self.store, work, (member, db), (found, command))?;
+            }
+            work.is_read |= !is_queued;
             work.bytes += command.payload_len() + size_of::<Step>();
             work.receives_value |= found.action == Action::PutValue;
             work.steps.push(Step {
@@ -218,15 +246,16 @@ impl Node {
                 events: String::from_utf8_lossy(events).into_owned(),
                 writer: work.tracker,
                 writes_before: work.writes,
+                member,
                 is_queued,
                 reply: None,
             });
             work.writes += usize::from(row.has(flag::WRITE));
-            if is_importing || (work.now.is_none() && !is_queued) {
+            if is_importing || (work.now.is_none() && is_drafted) {
                 work.now = Some(call.now.min(work.now.unwrap_or(u64::MAX)));
                 node.ledger.hold_expiry(id, work.now);
             }
-            if is_queued {
+            if !is_drafted {
                 reply.ok();
                 return draft::check_size(server, work);
             }
@@ -256,7 +285,7 @@ async fn review(node: NodeHandle) {
             session.in_exec = true;
             let mut unread = Output::default();
             let reply = &mut Reply::new(&mut unread, Proto::Resp2);
-            apply::apply(&node, server.stats.worker(0), &mut session, due, REPLY_BYTES_MAX, reply);
+            apply::apply(&node, server.stats.worker(0), &mut session, due, UNREAD_BYTES_MAX, reply);
         }
     }
 }

@@ -13,11 +13,24 @@ pub(crate) struct Transactions {
     pub(crate) committed: u64,
     pub(crate) failed: u64,
     pub(crate) conflicts: u64,
+    /// The batches that were committed, the requests in them, and the most requests in one.
+    pub(crate) batches: u64,
+    pub(crate) batched_requests: u64,
+    pub(crate) largest_batch: u64,
+    pub(crate) awaited_keys: Vec<AwaitedKey>,
+    pub(crate) pipeline_waits: u64,
     /// Of a node, or of all nodes of a coordinator.
     pub(crate) parts_locked: u64,
     pub(crate) parts_in_doubt: u64,
     pub(crate) worth_a_rule: Vec<Candidate>,
     pub(crate) parts: Vec<NodeBranches>,
+}
+
+/// A key for which transactions have waited at least so many times.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct AwaitedKey {
+    pub(crate) key: String,
+    pub(crate) waits: u64,
 }
 
 /// A rule of `colocate` that the authority has added by itself.

@@ -9,6 +9,7 @@ use super::running::Running;
 use crate::resp::Error;
 use bytes::Bytes;
 use std::panic::AssertUnwindSafe;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -56,6 +57,8 @@ pub struct Script {
     /// Where the Lua code begins.
     start: usize,
     pub(super) last_use: Arc<LastUse>,
+    /// Whether its text proves that it uses only its declared keys, once that was checked.
+    pub(crate) is_confined: OnceLock<bool>,
 }
 
 impl Script {
@@ -68,7 +71,7 @@ impl Script {
         let (flags, start) = header::parse(text)?;
         let name = hexadecimal(&digest);
         let (text, last_use) = (Bytes::copy_from_slice(text), Arc::default());
-        Ok(Script { digest, name, flags, text, start, last_use })
+        Ok(Script { digest, name, flags, text, start, last_use, is_confined: OnceLock::new() })
     }
 
     /// Returns its digest in hexadecimal.
@@ -77,7 +80,7 @@ impl Script {
     }
 
     /// Returns its Lua code.
-    pub(super) fn source(&self) -> &[u8] {
+    pub(crate) fn source(&self) -> &[u8] {
         &self.text[self.start..]
     }
 

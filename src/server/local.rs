@@ -3,6 +3,7 @@
 use crate::command::{Found, Lock, Route, Runner, flag};
 use crate::resp::Args;
 use crate::state::durability::replication::{Keeper, Outflow};
+use crate::state::transactions::ledger::verb::reveals_nothing;
 use crate::state::{Exposure, NodeHandle, Server};
 use crate::stats::WorkerStats;
 use std::cell::{Cell, OnceCell, Ref, RefCell};
@@ -116,11 +117,7 @@ impl LocalNode {
                 let (args, store) = (args(), &node.store);
                 !found.row.keys.positions(args).all(|at| self.is_confirmed(store.hash(args.at(at))))
             }
-            // These would make the reads behind them wait for writes of other keys.
-            false if found.runner == Runner::TxnStep => match args().at(3) {
-                b"REGISTER" | b"CONFIRM" => return 0,
-                _ => true,
-            },
+            false if found.runner == Runner::TxnStep && reveals_nothing(args().at(3)) => return 0,
             false => may_reveal(found),
         };
         let needs_standby = node.server.config.min_replicas_to_write() > 0

@@ -17,7 +17,7 @@ pub(super) const REPLY_BYTES_ASSUMED: usize = 256 * 1024;
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of a client's in-flight requests with replies of unknown size. Even if recent replies were small, all
 /// of these may turn out to be large.
-const UNSIZED_MAX: u16 = 64;
+const UNSIZED_MAX: u16 = 256;
 /// In-flight requests below this many bytes need not be charged to the client.
 const UNCOUNTED_BYTES_MAX: usize = 4096;
 /// This many bytes are written at once, even if replies of the same batch are missing.
@@ -154,6 +154,11 @@ impl Replies {
     /// Returns whether all replies have been sent.
     pub(super) fn are_sent(&self) -> bool {
         self.waiting == 0 && self.ready.is_empty()
+    }
+
+    /// Returns whether the client is slow to read the replies that are ready.
+    pub(crate) fn are_piling_up(&self) -> bool {
+        self.ready.len() >= REPLY_BYTES_MAX
     }
 
     /// Returns the number of missing replies.

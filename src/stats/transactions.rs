@@ -3,6 +3,7 @@
 use crate::logging::is_unprintable;
 use crate::slot::{PREFIX_BYTES_MAX, Rules, tag};
 use parking_lot::Mutex;
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -15,6 +16,9 @@ const WORTH_MIN: u64 = 20;
 const PER_SECOND_MIN: u64 = 10;
 /// Maximum number of longer prefixes that are chosen in place of one, and of those that a heartbeat names.
 const CHOSEN_MAX: usize = 16;
+/// The number of awaited keys that are reported, and how many bytes of their names count.
+const AWAITED_MAX: usize = 5;
+const NAME_BYTES_MAX: usize = 256;
 
 /// What the keys of a transaction begin with.
 #[derive(Default)]
@@ -50,25 +54,30 @@ impl CommonPrefix {
     }
 }
 
-/// Transactions by prefix.
+/// Transactions by prefix, or by key.
 #[derive(Clone, Default)]
-struct Counts(BTreeMap<String, u64>);
+struct Counts<Name = String>(BTreeMap<Name, u64>);
 
-impl Counts {
-    fn add(&mut self, prefixes: &[&str]) {
-        for &prefix in prefixes {
-            match self.0.get_mut(prefix) {
+impl<Name: Ord> Counts<Name> {
+    fn add<Borrowed: Ord + ToOwned<Owned = Name> + ?Sized>(&mut self, names: &[&Borrowed])
+    where
+        Name: Borrow<Borrowed>,
+    {
+        for &name in names {
+            match self.0.get_mut(name) {
                 Some(count) => *count += 1,
-                None => _ = self.0.insert(prefix.to_owned(), 1),
+                None => _ = self.0.insert(name.to_owned(), 1),
             }
         }
-        // As in the summary of Misra and Gries, frequent prefixes outlast rare ones.
+        // As in the summary of Misra and Gries, frequent names outlast rare ones.
         while self.0.len() > COUNTED_MAX {
             self.0.values_mut().for_each(|count| *count -= 1);
             self.0.retain(|_, count| *count > 0);
         }
     }
+}
 
+impl Counts {
     /// Returns the prefixes that cover the transactions of all acceptable ones, the busiest first.
     fn cover(&self, is_acceptable: impl Fn(&str, u64) -> bool) -> Vec<(String, u64)> {
         let all = self.0.iter().filter(|&(prefix, &count)| is_acceptable(prefix, count));
@@ -118,7 +127,15 @@ pub(crate) struct TransactionStats {
     pub(crate) committed: AtomicU64,
     pub(crate) failed: AtomicU64,
     pub(crate) conflicts: AtomicU64,
+    /// The batches that were committed, their members, and the most members of one.
+    pub(crate) batches: AtomicU64,
+    pub(crate) batched: AtomicU64,
+    pub(crate) largest_batch: AtomicU64,
+    /// How often a connection had to stop executing its requests until replies had arrived.
+    pub(crate) pipeline_waits: AtomicU64,
     by_prefix: Mutex<ByPrefix>,
+    /// How often transactions have waited for each key.
+    awaited: Mutex<Counts<Vec<u8>>>,
 }
 
 impl TransactionStats {
@@ -143,6 +160,26 @@ impl TransactionStats {
         }
     }
 
+    pub(crate) fn note_batch(&self, members: usize) {
+        self.batches.fetch_add(1, Relaxed);
+        self.batched.fetch_add(members as u64, Relaxed);
+        self.largest_batch.fetch_max(members as u64, Relaxed);
+    }
+
+    /// Counts a transaction that has waited for another one with this key.
+    pub(crate) fn note_wait(&self, key: &[u8]) {
+        self.awaited.lock().add(&[&key[..key.len().min(NAME_BYTES_MAX)]]);
+    }
+
+    /// Returns the keys for which transactions have waited most often, each with a lower bound of that number.
+    pub(crate) fn awaited(&self) -> Vec<(Vec<u8>, u64)> {
+        let mut all = Vec::from_iter(self.awaited.lock().0.clone());
+        all.retain(|(_, count)| *count > 1);
+        all.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        all.truncate(AWAITED_MAX);
+        all
+    }
+
     /// Returns the prefixes that are worth adding to these rules, with their transactions, the busiest first.
     pub(crate) fn worth_a_rule(&self, rules: &str) -> Vec<(String, u64)> {
         let least = WORTH_MIN.max(self.committed.load(Relaxed) / 10);
@@ -164,10 +201,19 @@ impl TransactionStats {
     }
 
     pub(crate) fn reset(&self) {
-        for counter in [&self.committed, &self.failed, &self.conflicts] {
+        for counter in [
+            &self.committed,
+            &self.failed,
+            &self.conflicts,
+            &self.batches,
+            &self.batched,
+            &self.largest_batch,
+            &self.pipeline_waits,
+        ] {
             counter.store(0, Relaxed);
         }
         self.by_prefix.lock().all = Counts::default();
+        *self.awaited.lock() = Counts::default();
     }
 }
 

@@ -23,6 +23,21 @@ pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
              hold locks."
         ),
     );
+    if all.largest_batch > 1 {
+        let (batches, largest) = (count(all.batches), count(all.largest_batch));
+        let mean = all.batched_requests as f64 / all.batches.max(1) as f64;
+        say(
+            Style::Plain,
+            format!("{batches} batches had {mean:.1} requests on average, and {largest} at most."),
+        );
+    }
+    if !all.awaited_keys.is_empty() {
+        let keys = all.awaited_keys.iter().map(|it| format!("{} ({})", it.key, count(it.waits)));
+        say(
+            Style::Plain,
+            format!("Keys that transactions waited for most: {}.", Vec::from_iter(keys).join(", ")),
+        );
+    }
     if all.parts_in_doubt > 0 {
         let nodes = all.parts.iter().filter(|parts| parts.in_doubt > 0);
         let nodes: String = nodes.flat_map(|parts| [", at ", parts.node.as_str()]).collect();

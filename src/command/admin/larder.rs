@@ -45,9 +45,10 @@ pub(crate) fn stats(
     Ok(())
 }
 
-/// `LARDER AWAIT number db <list key | zset key | string key | entry key id | group key name>`: requests the message
+/// `LARDER AWAIT number db <list key [age] | zset key [age] | string key | entry key id | group key name>`: requests the message
 /// `+READY number` as soon as the key has something for a client that is blocked at a coordinator ([`Awaited`]). Numbers
-/// increase; with an earlier one, the client keeps its turn.
+/// increase; with an earlier one, the client keeps its turn. From feature level 4 on, `age` may say instead for how many
+/// microseconds the client has waited.
 pub(crate) fn await_key(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -58,18 +59,21 @@ pub(crate) fn await_key(
     let Some(store) = cx.keyspace.store() else { return Err(NO_NODE) };
     let (number, db, key) = (int(args.at(2))? as u64, db(args.at(3))?, args.at(5));
     let awaited = match (args.at(4), args.len()) {
-        (b"list", 6) => Awaited::Elements(Kind::List),
-        (b"zset", 6) => Awaited::Elements(Kind::Zset),
+        (b"list", 6 | 7) => Awaited::Elements(Kind::List),
+        (b"zset", 6 | 7) => Awaited::Elements(Kind::Zset),
         (b"string", 6) => Awaited::Elements(Kind::String),
         (b"entry", 7) => Awaited::Entry(stream_id(args.at(6))?),
         (b"group", 7) => Awaited::Group(args.at(6).into()),
         _ => return Err(Error::SYNTAX),
     };
+    let age = args.get(6).filter(|_| matches!(awaited, Awaited::Elements(_)));
+    let age_us = age.map(int).transpose()?.map(i64::unsigned_abs);
     let notice = Notice { client: cx.session.client.clone(), number };
     // The shard stays locked until the notice is registered, so that no write is missed.
     let mut keyspace = store.lock_keys(db, cx.keyspace.now, std::iter::once(key));
     let (waiters, clients) = (&cx.server.waiters, awaited.clients(&mut keyspace, key));
-    let position = waiters.add(key, db, Need::Notice(awaited), Waiter::Notice(notice));
+    let position =
+        waiters.add_aged((key, db, Need::Notice(awaited)), Waiter::Notice(notice), age_us);
     waiters.offer(&position, clients);
     reply.ok();
     Ok(())

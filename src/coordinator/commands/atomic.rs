@@ -3,10 +3,11 @@
 mod trial;
 
 use super::flushing::Doomed;
-use crate::command::Found;
+use crate::command::{Found, script_named};
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::Stop;
 use crate::coordinator::plan::gather::Caller;
+use crate::coordinator::router::scheduler::Role;
 use crate::coordinator::router::scope::Scope;
 use crate::coordinator::transaction::run_transaction;
 use crate::resp::Args;
@@ -44,10 +45,20 @@ impl Coordinator {
         }
     }
 
-    /// Executes a request in a transaction, after the client's earlier requests and before its later ones.
+    /// Executes a request in a transaction, after the client's earlier requests and before its later ones. If possible,
+    /// that is a batch.
     fn transact(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         if call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
+        }
+        if self.may_queue(call, found, args) {
+            let script = found.row.run.runs.and_then(|runs| script_named(call.server, runs, args));
+            return self.queue_request(
+                call,
+                (found, args),
+                Role::Transaction,
+                script.map(|it| it.digest),
+            );
         }
         *call.pending = None;
         let (request, client) = (args.to_owned(), call.session.client.clone());

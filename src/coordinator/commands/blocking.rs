@@ -1,7 +1,8 @@
 //! Commands that block on keys, which may be on several nodes.
 //!
 //! In a cluster, a request waits at its node if it has only one (`coordinator/commands/blocking/delegated.rs`). Otherwise
-//! each attempt is a transaction (`coordinator/commands/blocking/across.rs`), with notifications in between.
+//! each attempt is a transaction (`coordinator/commands/blocking/across.rs`), with notifications in between. Clients that
+//! pop from the same keys share those (`coordinator/commands/blocking/pool.rs`).
 //!
 //! With `atomicity node`, the keys are tried in order, one node at a time, so that only one gives an element. If all are
 //! empty, the nodes notify the coordinator when there may be an element (`coordinator/link/wakeups.rs`), and the keys are
@@ -13,6 +14,7 @@
 mod across;
 mod delegated;
 mod fills;
+mod pool;
 mod streams;
 
 use crate::cluster::slot_of;
@@ -80,7 +82,7 @@ impl Coordinator {
             found,
             class: Class::of(found),
             is_atomic: self.router.has_transactions(),
-            blocked: Rc::new(Blocked { request, db, awaited, ticket: Arc::default() }),
+            blocked: Rc::new(Blocked::new(request, db, awaited)),
             caller: Caller::at(replies, place, &client, found.id, stats),
             client,
             ends_at,
@@ -106,7 +108,7 @@ impl Coordinator {
         if !Self::is_in_turn(call, class) {
             return Some(Outcome::Wait);
         }
-        let Waits { timeout, request } = waits;
+        let (Waits { timeout, request }, class) = (waits, call.session.link_class);
         let is_atomic = self.router.has_transactions();
         // A transaction would overtake the client's earlier requests.
         if is_atomic
@@ -132,13 +134,12 @@ impl Coordinator {
         }
         let held = args.payload_len() + Waits::KEY_BYTES * request.numbers().len();
         let awaited = awaited(found, args);
-        let (db, ticket) = (call.session.db(), Arc::default());
         let mut waiting = Waiting {
             router: self.router.clone(),
             found,
             class,
             is_atomic,
-            blocked: Rc::new(Blocked { request, db, awaited, ticket }),
+            blocked: Rc::new(Blocked::new(request, call.session.db(), awaited)),
             caller: Caller::reserve(call, found.id, held, false),
             client: call.session.client.clone(),
             ends_at: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
@@ -274,6 +275,13 @@ impl Waiting {
     /// once and need no notification.
     async fn reply(&mut self, mut watched: Vec<Option<Wakeup>>) -> Bytes {
         loop {
+            if self.needs_pool() {
+                let has_waited = !std::mem::take(&mut watched).is_empty();
+                if let Some(reply) = Box::pin(self.wait_in_pool(has_waited)).await {
+                    return reply;
+                }
+                watched = self.blocked.request.numbers().map(|_| None).collect();
+            }
             // In a box, since it takes no memory while the client is blocked.
             if let Some(reply) = Box::pin(self.attempt(&watched)).await {
                 return reply;
@@ -287,7 +295,7 @@ impl Waiting {
             }
             self.block();
             if link.is_none() || self.delegate().is_none() {
-                watched = self.watch(watched);
+                watched = watch(&self.router, &self.blocked, watched);
             }
             // The slot of a key has no owner at the moment, its node has returned the request, or the last id of a stream
             // is not known yet.
@@ -341,18 +349,6 @@ impl Waiting {
         reply
     }
 
-    /// Asks the nodes for a notification about each key, unless one in `before` is still to come. It calls the ticket.
-    fn watch(&self, before: Vec<Option<Wakeup>>) -> Vec<Option<Wakeup>> {
-        let mut before = before.into_iter();
-        let watch = |key| {
-            let before = before.next().flatten();
-            let link = self.router.blocked_link(slot_of(self.blocked.request.key(key)))?;
-            let add = || self.blocked.awaited_at(key).map(|_| link.watch(&self.blocked, key));
-            before.filter(|before| before.renew(&link)).or_else(add)
-        };
-        self.blocked.request.numbers().map(watch).collect()
-    }
-
     /// Tries the keys in order. `watched` is empty at the first attempt. Returns the reply, if there is one. A value of
     /// another type is an error at the first attempt. Later, it is ignored, because the client does not wait for such a
     /// value, unless it is the target of BLMOVE. A node that is busy with a script is not an error later either.
@@ -399,7 +395,7 @@ impl Waiting {
             let is_nothing = is_other || is_nothing(&element);
             // After an error, the element is still available to other clients. The same holds if BLMOVE has put it back
             // into the same list.
-            let is_taken = || !element.starts_with(b"-") && !self.puts_back(request.args());
+            let is_taken = || !element.starts_with(b"-") && !puts_back(self.found, request.args());
             if let Some(notice) = notice
                 && (is_nothing || is_taken())
             {
@@ -438,12 +434,28 @@ impl Waiting {
         let awaited = self.found.row.group.kind().name().as_bytes();
         (reply.slice(element), text(&reply[kind]) == Some(awaited))
     }
+}
 
-    /// Returns whether a request moves an element within one list.
-    fn puts_back(&self, args: Args<'_>) -> bool {
-        let mut keys = self.found.row.keys.positions(args).map(|at| args.at(at));
-        keys.next().is_some_and(|source| keys.any(|target| target == source))
-    }
+/// Asks the nodes for a notification about each key, unless one in `before` is still to come. It calls the ticket.
+fn watch(
+    router: &Router,
+    blocked: &Rc<Blocked>,
+    before: Vec<Option<Wakeup>>,
+) -> Vec<Option<Wakeup>> {
+    let mut before = before.into_iter();
+    let watch = |key| {
+        let before = before.next().flatten();
+        let link = router.blocked_link(slot_of(blocked.request.key(key)))?;
+        let add = || blocked.awaited_at(key).map(|_| link.watch(blocked, key));
+        before.filter(|before| before.renew(&link)).or_else(add)
+    };
+    blocked.request.numbers().map(watch).collect()
+}
+
+/// Returns whether a request moves an element within one list.
+fn puts_back(found: Found, args: Args<'_>) -> bool {
+    let mut keys = found.row.keys.positions(args).map(|at| args.at(at));
+    keys.next().is_some_and(|source| keys.any(|target| target == source))
 }
 
 #[cfg(test)]

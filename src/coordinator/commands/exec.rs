@@ -11,6 +11,7 @@ use crate::coordinator::plan::transaction::{self, Execute, Transaction};
 use crate::coordinator::plan::users::{NOT_ENFORCED, carried};
 use crate::coordinator::plan::{Part, Planned, Stop};
 use crate::coordinator::router::LinkChoice;
+use crate::coordinator::router::scheduler::{Role, Work};
 use crate::coordinator::transaction::queue::begin;
 use crate::resp::{Args, Error};
 use crate::server::failure::NodeReply;
@@ -21,6 +22,32 @@ use bytes::Bytes;
 use std::task::Poll;
 
 impl Coordinator {
+    /// Adds an EXEC to the worker's queue of transactions, or makes it wait for that. Returns one that has another way.
+    pub(super) fn queue_exec(&self, call: &mut Call<'_>, queue: Queue) -> Result<Outcome, Queue> {
+        // An EXEC that is under way goes on as it has begun.
+        let has_begun = !matches!(Retry::of(call), None | Some(Retry::Scripts(_)));
+        let (has_queued, may_queue) = (Self::has_queued(call), self.may_queue_all(call, &queue));
+        if has_begun || !has_queued && !may_queue {
+            return Err(queue);
+        }
+        let needs_batch = self.router.spans_nodes(&queue, None) || Self::prefers_batch(call);
+        let role = match has_queued {
+            true => self.role_behind(call, needs_batch, queue.bytes).filter(|_| may_queue),
+            // It would overtake the client's requests on the links.
+            false if needs_batch => {
+                Some(Role::Transaction).filter(|_| call.replies.borrow().waiting() == 0)
+            }
+            false if self.contend(call, queued(&queue)) => Some(Role::Contender),
+            false => return Err(queue),
+        };
+        let Some(role) = role.filter(|_| !self.learn(call, digests(&queue))) else {
+            call.session.queue = Some(Box::new(queue));
+            return Ok(Outcome::Wait);
+        };
+        queued(&queue).for_each(|(found, args)| call.server.show(call.session, found.row, args));
+        Ok(self.enqueue(call, exec_id(), Work::Exec(queue), role, None))
+    }
+
     /// Executes a queue, or continues to do so.
     pub(super) fn exec(&self, call: &mut Call<'_>, queue: Queue) -> Outcome {
         if let Some(&Retry::Commit { since, ref result }) = Retry::of(call) {
@@ -67,6 +94,7 @@ impl Coordinator {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
         }
+        let class = call.session.link_class;
         if class == Class::Slow && self.learn(call, digests(&queue)) {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
@@ -118,7 +146,8 @@ impl Coordinator {
             for (found, args) in queued(&queue) {
                 call.server.show(call.session, found.row, args);
             }
-            let caller = Caller::reserve(call, exec_id(), queue.bytes, false);
+            let is_short = queued(&queue).all(|(found, args)| found.row.is_reply_short(args));
+            let caller = Caller::reserve(call, exec_id(), queue.bytes, is_short);
             let sink = Sink::Transaction(caller, transaction);
             self.router.scatter(sink, choice, parts);
             return Outcome::Pending;

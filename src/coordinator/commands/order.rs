@@ -1,5 +1,6 @@
 //! Makes a request wait for the client's earlier ones if it must not overtake them: scripts, which their node may return,
-//! and under `atomicity strict` requests to other nodes, unless all only read.
+//! and under `atomicity strict` requests to other nodes, unless all only read. The request after such a wait
+//! begins a batch if it can, since its successors need not wait there.
 
 use crate::cluster::slot_of;
 use crate::command::{Found, Route, flag};
@@ -11,10 +12,18 @@ use crate::state::Atomicity;
 /// Returns whether the links alone may not keep the order of this client's requests.
 #[inline(always)]
 pub(super) fn is_at_stake(call: &Call<'_>) -> bool {
-    call.session.in_flight.are_scripts || call.server.atomicity() == Atomicity::Strict
+    let earlier = &call.session.in_flight;
+    earlier.are_scripts || earlier.are_queued || call.server.atomicity() == Atomicity::Strict
 }
 
 impl Coordinator {
+    /// Returns whether a request has waited under `atomicity strict`, and may begin a batch now.
+    pub(super) fn prefers_batch(call: &mut Call<'_>) -> bool {
+        call.server.atomicity() == Atomicity::Strict
+            && call.replies.borrow().waiting() == 0
+            && std::mem::take(&mut call.session.in_flight.prefers_batch)
+    }
+
     /// Returns whether a request, or the queue of EXEC, may be sent now. If so, it counts as in flight.
     #[inline(never)]
     pub(super) fn keeps_order<'a>(
@@ -52,6 +61,7 @@ impl Coordinator {
         if is_in_order {
             (earlier.slot, earlier.writes) = (last.filter(|_| is_one_node), writes);
         }
+        earlier.prefers_batch = !is_in_order;
         is_in_order
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::cluster::slot_of;
 use crate::command::Found;
+use crate::command::queued;
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::transaction::Transaction;
@@ -75,8 +76,9 @@ impl Coordinator {
     }
 
     /// Returns the local node that can execute a client's whole transaction.
-    pub(crate) fn node_of_queue(&self, session: &Session, queue: &Queue) -> Option<usize> {
-        self.router.node_of_queue(queue, lanes(session))
+    pub(crate) fn node_of_queue(&self, call: &Call<'_>, queue: &Queue) -> Option<usize> {
+        let is_contender = self.contend(call, queued(queue)) && self.may_queue_all(call, queue);
+        self.router.node_of_queue(queue, lanes(call.session)).filter(|_| !is_contender)
     }
 
     /// Has a lane watch the keys that only a local node watches so far, as the client needs other nodes after all. Returns

@@ -8,6 +8,17 @@ pub(crate) use crate::spec::Class;
 pub(crate) const LARGE_BYTES_MIN: usize = 1 << 20;
 
 impl Class {
+    /// Returns its rank. Links can also carry the requests of all classes with a lower one.
+    #[inline]
+    pub(crate) fn rank(self) -> u8 {
+        match self {
+            Class::Reads => 0,
+            Class::Fast => 1,
+            Class::Large => 2,
+            Class::Slow => 3,
+        }
+    }
+
     /// Returns the class of a command.
     #[inline]
     pub(crate) fn of(found: Found) -> Self {

@@ -3,8 +3,8 @@
 //!
 //! If its connection ends, the node aborts or seals the parts that came on it.
 
-use crate::cluster::Epoch;
 use crate::cluster::commit::Party;
+use crate::cluster::{Epoch, NodeId};
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::dial::no_room;
 use crate::coordinator::backend::handshake::{Opening, connect};
@@ -32,6 +32,9 @@ pub(crate) struct Inbox {
     replies: RefCell<Vec<Bytes>>,
     /// The first one.
     refusal: RefCell<Option<Error>>,
+    refuser: Cell<Option<NodeId>>,
+    /// A node has replied that the attempt must wait for its locks.
+    has_waited: Cell<bool>,
     changed: Notify,
 }
 
@@ -41,8 +44,8 @@ impl Inbox {
     }
 
     pub(crate) fn with_id(id: u64) -> Rc<Self> {
-        let (missing, replies, refusal, changed) = Default::default();
-        Rc::new(Inbox { id, missing, replies, refusal, changed })
+        let (missing, replies, refusal, refuser, has_waited, changed) = Default::default();
+        Rc::new(Inbox { id, missing, replies, refusal, refuser, has_waited, changed })
     }
 
     /// Waits for all replies, or the first refusal.
@@ -56,6 +59,33 @@ impl Inbox {
     /// Does the same, and returns the replies that were to be kept, in the order of the requests.
     pub(crate) async fn replies(&self) -> Result<Vec<Bytes>, Error> {
         self.answered().await.map(|()| self.replies.take())
+    }
+
+    /// Does the same without waiting.
+    pub(crate) fn take(&self) -> Result<Vec<Bytes>, Error> {
+        self.refusal.borrow().clone().map_or_else(|| Ok(self.replies.take()), Err)
+    }
+
+    /// Adds a reply that no node has to give.
+    pub(crate) fn put(&self, reply: Bytes) {
+        self.replies.borrow_mut().push(reply);
+    }
+
+    /// Waits for all replies, even after a refusal.
+    pub(crate) async fn drained(&self) {
+        while self.missing.get() > 0 {
+            self.changed.notified().await;
+        }
+    }
+
+    /// Returns the node of the first refusal.
+    pub(crate) fn refuser(&self) -> Option<NodeId> {
+        self.refuser.get()
+    }
+
+    /// Returns whether the attempt has had to wait for locks since the last call.
+    pub(crate) fn take_wait(&self) -> bool {
+        self.has_waited.take()
     }
 
     /// Returns one of the replies that were to be kept, if it has arrived.
@@ -146,10 +176,14 @@ impl Line {
         }
         let Some((inbox, place)) = self.side.answered() else { bail!("a reply without a request") };
         if reply == "+WAIT\r\n" {
+            inbox.has_waited.set(true);
             self.waiting.borrow_mut().insert(inbox.id, inbox);
             return Ok(());
         }
         let is_unread = is_busy(&reply) && reply.windows(8).any(|word| word == b"SHUTDOWN");
+        if reply.starts_with(b"-") {
+            inbox.refuser.update(|first| first.or(Some(self.party.node)));
+        }
         inbox.fill(place, refusal(&reply).map_or(Ok(reply), Err));
         if is_unread {
             // It would refuse END, too.

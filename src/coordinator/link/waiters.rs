@@ -1,9 +1,11 @@
 //! The clients that wait on a node's link for blocked clients.
 
 use crate::command::entry_after;
-use crate::resp::parse_int;
+use crate::resp::{Proto, parse_int};
+use crate::server::Client;
 use crate::server::failure::Failure;
 use crate::state::{Awaited, BlockingRequest, Ticket};
+use crate::stats::Timestamp;
 use bytes::Bytes;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -20,12 +22,88 @@ pub(crate) struct Blocked {
     /// What it waits for, unless that depends on the key, as for XREAD.
     pub(crate) awaited: Option<Awaited>,
     pub(crate) ticket: Arc<Ticket>,
+    /// Of a pool: since when its oldest client waits.
+    pub(crate) since: Cell<Option<Instant>>,
 }
 
 impl Blocked {
+    pub(crate) fn new(request: BlockingRequest, db: u8, awaited: Option<Awaited>) -> Self {
+        Blocked { request, db, awaited, ticket: Arc::default(), since: Cell::new(None) }
+    }
+
     /// Returns what it waits for at a key, or `None` if the last id of this stream is not known yet.
     pub(crate) fn awaited_at(&self, key: usize) -> Option<Awaited> {
         self.awaited.clone().or_else(|| entry_after(self.request.id(key)))
+    }
+}
+
+/// A client for which a transaction may pop an element.
+pub(crate) struct Taker {
+    pub(crate) blocked: Rc<Blocked>,
+    pub(crate) client: Arc<Client>,
+    pub(crate) proto: Proto,
+    pub(crate) is_quiet: bool,
+    pub(crate) since: Instant,
+    /// When its keys must be looked at, unless they have been since it came.
+    pub(crate) due: Cell<Option<Instant>>,
+    /// Its keys have been looked at, so it may time out, and a key of another type is no error any more.
+    pub(crate) is_checked: Cell<bool>,
+    /// An element is being popped for it, so it must wait for the result.
+    pub(crate) is_assigned: Cell<bool>,
+    /// It has its reply, or waits no longer.
+    pub(crate) has_left: Cell<bool>,
+    /// When the attempt began that has served it.
+    pub(crate) tried: Cell<Timestamp>,
+    pub(crate) reply: RefCell<Option<Bytes>>,
+    pub(crate) changed: Notify,
+}
+
+impl Taker {
+    pub(crate) fn is_waiting(&self) -> bool {
+        let is_gone = self.has_left.get() || self.client.is_killed() || self.client.has_left();
+        !is_gone && self.blocked.ticket.is_waiting()
+    }
+
+    pub(crate) fn answer(&self, reply: Bytes) {
+        self.reply.replace(Some(reply));
+        self.has_left.set(true);
+        self.changed.notify_one();
+    }
+
+    pub(crate) fn note_checked(&self) {
+        self.due.set(None);
+        if !self.is_checked.replace(true) {
+            self.changed.notify_one();
+        }
+    }
+}
+
+/// The clients of a worker with the same request for keys of several nodes (`coordinator/commands/blocking/pool.rs`).
+pub(crate) struct Pool {
+    /// Waits for notifications in their place.
+    pub(crate) blocked: Rc<Blocked>,
+    /// In order of arrival.
+    pub(crate) takers: RefCell<Vec<Rc<Taker>>>,
+    /// The keys had nothing for its clients, and the nodes will notify it when they have.
+    pub(crate) is_armed: Cell<bool>,
+    /// Notified when a client comes or goes.
+    pub(crate) changed: Notify,
+}
+
+impl Pool {
+    pub(crate) fn new(blocked: Blocked) -> Self {
+        let (takers, is_armed, changed) = Default::default();
+        Pool { blocked: Rc::new(blocked), takers, is_armed, changed }
+    }
+
+    /// Removes the clients that have left. Returns since when the first of the others waits.
+    pub(crate) fn prune(&self) -> Option<Instant> {
+        let mut takers = self.takers.borrow_mut();
+        // A client whose connection has closed before its first check learns of that once it blocks.
+        let is_over =
+            |it: &mut Rc<Taker>| it.has_left.get() || it.due.get().is_some() && !it.is_waiting();
+        takers.extract_if(.., is_over).for_each(|taker| taker.note_checked());
+        takers.first().map(|taker| taker.since)
     }
 }
 

@@ -50,6 +50,13 @@ impl Wakeup {
         true
     }
 
+    /// Tells the node of a notification that is still to come since when its pool's oldest client waits now.
+    pub(crate) fn change_turn(&self) {
+        if !self.is_ready() {
+            self.link.request(self.number);
+        }
+    }
+
     /// Tells the node that the client will not pop after its notification, unless it has: then others are notified.
     fn forgo_unless_used(&self, waiter: &mut Waiter) {
         if !std::mem::take(&mut waiter.is_used) && !self.link.waiters.must_poll() {
@@ -119,7 +126,10 @@ impl BlockedLink {
             );
         };
         match awaited {
-            Awaited::Elements(kind) => send(kind.name().as_bytes(), None),
+            Awaited::Elements(kind) => {
+                let age = waiter.blocked.since.get().map(|it| it.elapsed().as_micros().to_string());
+                send(kind.name().as_bytes(), age.as_ref().map(String::as_bytes));
+            }
             Awaited::Entry(id) => send(b"entry", Some(id.to_string().as_bytes())),
             Awaited::Group(name) => send(b"group", Some(name)),
         }

@@ -1,7 +1,7 @@
 //! Collects the replies of several nodes to one request, and merges them when the last one has arrived.
 
 use super::merge::{Join, joined, merged};
-use super::transaction::{self, Execute, Transaction};
+use super::transaction::{self, Execute, NodeReplies, Transaction};
 use crate::command::Found;
 use crate::resp::raw::encode_error;
 use crate::resp::{Error, ErrorCode, Output, Proto};
@@ -88,6 +88,22 @@ impl Caller {
         self.count(self.command, now.ns_since(self.started), reply.front());
         reply.share();
         self.replies.borrow_mut().fill_from(self.place, reply);
+    }
+
+    /// Delivers the reply to an EXEC that nodes have committed.
+    pub(crate) fn answer_exec(
+        &self,
+        mut transaction: Transaction,
+        replies: &NodeReplies,
+        now: Timestamp,
+    ) {
+        let here = &mut Remote { caller: self, each_ns: transaction.each_ns(self.started, now) };
+        self.answer_from(&mut transaction.merge_parsed(replies, here), now);
+    }
+
+    /// Returns whether so many replies wait for the client that no further request should be executed.
+    pub(crate) fn has_unread_replies(&self) -> bool {
+        self.replies.borrow().are_piling_up()
     }
 
     /// Stores the reply to one of `count` parts, which counts towards the client's memory.

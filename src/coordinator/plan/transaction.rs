@@ -20,8 +20,9 @@ use crate::script::Digest;
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Queue, Server, Session};
 use crate::state::Atomicity;
+use crate::state::transactions::ledger::UNKEPT;
 use crate::stats::Timestamp;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -46,14 +47,15 @@ pub(crate) enum Origin {
 impl Origin {
     /// Returns the reply to a command that this server takes no part in, given the nodes' replies to a commit.
     pub(crate) fn reply(self, proto: Proto, replies: &[Bytes]) -> Bytes {
+        self.reply_from(proto, &NodeReplies::new(replies.to_vec()))
+    }
+
+    /// Does the same with replies that are parsed already.
+    pub(crate) fn reply_from(self, proto: Proto, replies: &NodeReplies) -> Bytes {
         match self {
             Origin::Known(reply) => reply,
             Origin::Local => encode_error(&Error::CLUSTER_DOWN),
-            Origin::Nodes { mut sources, join, .. } => {
-                let parsed =
-                    replies.iter().map(|reply| (reply, elements(reply).unwrap_or_default()));
-                Replies(parsed.collect()).merge(&mut sources, &join, proto)
-            }
+            Origin::Nodes { mut sources, join, .. } => replies.merge(&mut sources, &join, proto),
         }
     }
 }
@@ -254,15 +256,15 @@ impl Transaction {
     /// # Errors
     ///
     /// Not all nodes have executed their parts. The error is the reply to EXEC.
-    fn check<'a>(&self, replies: &'a [NodeReply]) -> Result<Replies<'a>, Bytes> {
+    fn check(&self, replies: &[NodeReply]) -> Result<NodeReplies, Bytes> {
         let mut found = Vec::with_capacity(replies.len());
         for reply in replies {
-            match reply.as_ref().ok().and_then(|reply| Some((reply, elements(reply)?))) {
+            match reply.as_ref().ok().and_then(|reply| Some((reply.clone(), elements(reply)?))) {
                 Some(good) => found.push(good),
                 None => return Err(self.failure(replies).encode()),
             }
         }
-        Ok(Replies(found))
+        Ok(NodeReplies(found))
     }
 
     fn failure<'a>(&'a self, replies: &'a [NodeReply]) -> FailedExec<'a> {
@@ -286,14 +288,19 @@ impl Transaction {
 
     /// Returns the reply to EXEC. If all nodes have executed their parts, this server executes its own before.
     pub(crate) fn merge(&mut self, replies: &[NodeReply], here: &mut impl Execute) -> Output {
+        match self.check(replies) {
+            Ok(replies) => self.merge_parsed(&replies, here),
+            Err(error) => BytesMut::from(error).into(),
+        }
+    }
+
+    /// Does the same if all nodes have executed their parts.
+    pub(crate) fn merge_parsed(
+        &mut self,
+        replies: &NodeReplies,
+        here: &mut impl Execute,
+    ) -> Output {
         let mut out = Output::default();
-        let replies = match self.check(replies) {
-            Ok(replies) => replies,
-            Err(error) => {
-                out.extend(&error);
-                return out;
-            }
-        };
         header(out.buffer(), b'*', self.steps.len() as i64);
         for (number, Step { found, proto, origin }) in self.steps.iter_mut().enumerate() {
             let reply = match origin {
@@ -340,10 +347,24 @@ pub(crate) fn refusal(reply: &NodeReply, reason: &[u8]) -> NodeReply {
     }
 }
 
-/// Replies to EXEC, all of which are arrays.
-struct Replies<'a>(Vec<(&'a Bytes, Vec<Range<usize>>)>);
+/// Replies to EXEC or to a commit, each with the positions of its elements.
+pub(crate) struct NodeReplies(Vec<(Bytes, Vec<Range<usize>>)>);
 
-impl Replies<'_> {
+impl NodeReplies {
+    pub(crate) fn new(replies: Vec<Bytes>) -> Self {
+        let parse = |reply: Bytes| {
+            let ranges = elements(&reply).unwrap_or_default();
+            (reply, ranges)
+        };
+        NodeReplies(replies.into_iter().map(parse).collect())
+    }
+
+    /// Returns whether the nodes have kept all that the reply to a command consists of.
+    pub(crate) fn has(&self, origin: &Origin) -> bool {
+        let Origin::Nodes { sources, .. } = origin else { return true };
+        sources.iter().all(|source| self.element(source).is_ok_and(|reply| reply != UNKEPT))
+    }
+
     fn merge(&self, sources: &mut [Source], join: &Join, proto: Proto) -> Bytes {
         let parts: Vec<NodeReply> = sources.iter().map(|source| self.element(source)).collect();
         let keys = sources.iter_mut().map(|source| std::mem::take(&mut source.keys));

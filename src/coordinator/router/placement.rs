@@ -73,6 +73,13 @@ impl Router {
         }
     }
 
+    /// Returns whether all commands of a transaction go to nodes of other processes.
+    pub(crate) fn is_remote(&self, queue: &Queue) -> bool {
+        let is_plain = |found: Found| found.row.run.runs.is_none();
+        queued(queue)
+            .all(|(found, args)| is_plain(found) && self.place(found, args) == Place::Remote)
+    }
+
     /// Returns the local node that watches all keys of these lanes, unless the table has changed since.
     pub(in crate::coordinator) fn watcher(&self, lanes: &Lanes) -> Option<usize> {
         lanes.local.filter(|_| lanes.epoch == self.routes().table().epoch())

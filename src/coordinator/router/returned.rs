@@ -1,15 +1,19 @@
-//! The scripts that nodes have returned because they need other nodes.
+//! The scripts that nodes have returned because they need other nodes, and what scripts have cost in a batch.
 
+use crate::script::Digest;
 use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 /// Maximum number of scripts that a worker remembers.
 const REMEMBERED_MAX: usize = 4096;
 /// A script is tried at its node again after at most this many runs elsewhere.
 const BYPASSES_MAX: u8 = 63;
+/// For how long the last run of a script in a batch counts.
+const RUN_COUNTS_FOR: Duration = Duration::from_secs(600);
 
 /// A hash of a script's name, and the slot of its first key: a script may need other nodes for only some queues.
 pub(crate) type Usage = (u16, u16);
@@ -23,14 +27,39 @@ struct Bypasses {
     next: u8,
 }
 
+/// The last run of a script in a batch.
+struct LastRun {
+    /// It has used only small keys that it declares, so it has cost no round trip.
+    is_simple: bool,
+    ended: Instant,
+}
+
 #[derive(Default)]
 pub(crate) struct Returned {
+    last_runs: RefCell<HashMap<Digest, LastRun>>,
     remembered: RefCell<BTreeMap<Usage, Bypasses>>,
     /// By client: those behind the one that runs.
     queues: Rc<RefCell<HashMap<u64, VecDeque<Run>>>>,
 }
 
 impl Returned {
+    pub(crate) fn note_run(&self, script: Digest, is_simple: bool) {
+        let mut last_runs = self.last_runs.borrow_mut();
+        if last_runs.len() >= REMEMBERED_MAX {
+            last_runs.clear();
+        }
+        last_runs.insert(script, LastRun { is_simple, ended: Instant::now() });
+    }
+
+    /// Returns whether the last run of a script in a batch has cost no round trip, if there was one lately.
+    pub(crate) fn is_simple(&self, script: &Digest) -> Option<bool> {
+        let last_runs = self.last_runs.borrow();
+        last_runs
+            .get(script)
+            .filter(|it| it.ended.elapsed() < RUN_COUNTS_FOR)
+            .map(|it| it.is_simple)
+    }
+
     /// Returns whether a script will probably be returned.
     pub(crate) fn is_expected(&self, usage: Usage) -> bool {
         self.remembered.borrow().get(&usage).is_some_and(|bypasses| bypasses.left > 0)

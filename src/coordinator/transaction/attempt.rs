@@ -4,8 +4,10 @@
 //! While an attempt holds locks, it must not wait for a reply on the links that all clients of its worker share. An
 //! earlier request on such a link may be waiting for one of these locks, and both would wait for good.
 
+mod copies;
 mod tracking;
 
+pub(super) use copies::SCRATCH;
 pub(super) use tracking::identify_link;
 
 use crate::cluster::{NodeId, now_ms, slot_of};
@@ -15,15 +17,18 @@ use crate::coordinator::link::participants::{Inbox, Line};
 use crate::coordinator::plan::{Part, Stop};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::scope::concerns_all;
+use crate::resp::raw::elements;
 use crate::resp::{Args, Error, Proto};
 use crate::server::Client;
 use crate::slot::Rules;
-use crate::state::transactions::ledger::verb::{ClientMode, Locking, Verb};
-use crate::state::transactions::ledger::{ABORTED, CONFLICT, Slots};
+use crate::state::transactions::ledger::verb::{ClientMode, Locking, Replying, Verb};
+use crate::state::transactions::ledger::{ABORTED, CONFLICT, SPLIT, Slots, UNKEPT};
 use crate::state::{Allowance, colocation};
 use crate::stats::unix_us;
 use crate::stats::{CommonPrefix, Timestamp};
 use bytes::Bytes;
+use copies::Copies;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Instant;
@@ -46,6 +51,10 @@ pub(crate) enum Halt {
     Unlinked(NodeId),
     /// The client gets this error.
     Fail(Error),
+    /// The member of a batch at this position gets the error, since its script or its client was killed.
+    Killed { member: u16, error: Error },
+    /// A node wants a batch to end before the member at this position.
+    Split { member: u16 },
     /// A node has not confirmed the commit.
     InDoubt,
 }
@@ -55,7 +64,10 @@ impl From<Error> for Halt {
         match error {
             _ if error == CONFLICT => Halt::Conflict,
             _ if error == ABORTED => Halt::Again,
-            _ => Halt::Fail(error),
+            _ => match error.text().strip_prefix(SPLIT).map(str::parse) {
+                Some(Ok(member)) => Halt::Split { member },
+                _ => Halt::Fail(error),
+            },
         }
     }
 }
@@ -96,6 +108,8 @@ pub(crate) enum When {
     Never { raises: bool },
     /// From [`Attempt::commit`], if at all.
     AtCommit,
+    /// Never, since the copies have given it.
+    Copied,
 }
 
 /// A node of an attempt.
@@ -121,13 +135,26 @@ pub(crate) enum Room {
 #[derive(Default)]
 pub(super) struct Findings {
     /// The slots that they have needed.
-    slots: Slots,
-    prefix: CommonPrefix,
-    pub(super) conflicts: u32,
+    pub(super) slots: Slots,
+    conflicts: u32,
+    /// The node at which the next attempt waits for its locks, before it asks the others.
+    pub(super) contested: Option<NodeId>,
+    /// That has not helped, so the next attempt waits at each node in turn.
+    is_ordered: bool,
     /// A node has refused a script for lack of memory.
     pub(super) is_full: bool,
     /// A script has run ahead of a call that has failed.
     pub(super) has_overrun: bool,
+}
+
+/// What one request of an attempt has used.
+#[derive(Default)]
+struct Share {
+    prefix: CommonPrefix,
+    /// The indexes of its participants.
+    participants: SmallVec<[usize; 4]>,
+    /// It is in a batch without needing a transaction, so the statistics leave it out.
+    is_guest: bool,
 }
 
 /// What the nodes have been told.
@@ -139,6 +166,8 @@ enum Phase {
     Prepared,
     /// They have been told to commit, so the coordinator may not abort any more.
     Committing,
+    /// Not all have confirmed that, so they have been asked for the outcome.
+    Inquired,
 }
 
 /// An attempt. Dropping it aborts it, unless it is committing: the nodes then decide among themselves.
@@ -163,6 +192,16 @@ pub(crate) struct Attempt {
     /// The bytes of the replies that it has computed, and keeps until its commit.
     kept: usize,
     allowance: Allowance,
+    /// One for each member of a batch so far, or else only one.
+    shares: Vec<Share>,
+    copies: Copies,
+    /// It has asked for locks or replies since it last waited for the nodes, which it has done so often.
+    is_asking: bool,
+    round_trips: u32,
+    /// The first node at which it has had to wait for locks.
+    waited_at: Option<NodeId>,
+    /// The participants that have not confirmed its commit.
+    unconfirmed: Vec<usize>,
 }
 
 impl Attempt {
@@ -189,6 +228,12 @@ impl Attempt {
             rules: Rules::generation(),
             kept: 0,
             allowance: Allowance::default(),
+            shares: vec![Share::default()],
+            copies: Copies::default(),
+            is_asking: false,
+            round_trips: 0,
+            waited_at: None,
+            unconfirmed: Vec::new(),
         }
     }
 
@@ -197,23 +242,86 @@ impl Attempt {
         if colocation::hold().is_some() {
             return Err(Halt::Again);
         }
-        if self.findings.conflicts == 0 {
+        let Findings { conflicts, contested, is_ordered, .. } = self.findings;
+        if contested.is_none() && !is_ordered {
             return Ok(());
         }
         let (mut nodes, epoch) = self.by_node(&self.findings.slots)?;
-        if self.findings.conflicts >= CONFLICTS_MAX {
+        nodes.retain(|&node, _| is_ordered || Some(node) == contested);
+        if conflicts >= CONFLICTS_MAX {
             nodes.values_mut().for_each(|slots| *slots = Slots::All);
         }
         for (node, slots) in nodes {
             self.join((node, epoch), slots, Locking::Await).await?;
             self.inbox.replies().await?;
+            self.is_asking = false;
+            self.waited_at = self.waited_at.or(self.inbox.take_wait().then_some(node));
         }
         Ok(())
     }
 
     /// Gives up its locks and writes, and returns what the next attempt has to know.
-    pub(super) fn abort(mut self) -> Findings {
-        std::mem::take(&mut self.findings)
+    pub(super) fn abort(mut self, halt: &Halt) -> Findings {
+        let mut findings = std::mem::take(&mut self.findings);
+        if matches!(halt, Halt::Conflict) {
+            findings.conflicts += 1;
+            findings.is_ordered |= self.waited_at.is_some() || findings.conflicts > 2;
+            // Transactions that meet at several nodes must agree on one, or each would hold what the other needs.
+            findings.contested = self.inbox.refuser().into_iter().chain(self.waited_at).min();
+        }
+        findings
+    }
+
+    pub(super) fn conflicts(&self) -> u32 {
+        self.findings.conflicts
+    }
+
+    /// Returns whether it has waited for locks, or follows an attempt that met some.
+    pub(super) fn has_waited(&self) -> bool {
+        self.contested().is_some()
+    }
+
+    /// Returns the node at which other transactions want its slots, if there is one.
+    pub(super) fn contested(&self) -> Option<NodeId> {
+        self.waited_at.or(self.findings.contested.filter(|_| self.findings.conflicts > 0))
+    }
+
+    /// Begins the commands of the member of a batch at a position.
+    pub(crate) fn begin_member(&mut self, position: u16, is_quiet: bool, needs_transaction: bool) {
+        self.shares.truncate(position.into());
+        self.shares.push(Share { is_guest: !needs_transaction, ..Share::default() });
+        (self.is_quiet, self.copies.answered_bytes) = (is_quiet, 0);
+    }
+
+    /// Returns the position of the current member.
+    pub(super) fn member(&self) -> u16 {
+        self.shares.len() as u16 - 1
+    }
+
+    fn share(&mut self) -> &mut Share {
+        let position = self.member();
+        &mut self.shares[usize::from(position)]
+    }
+
+    /// Returns whether all nodes of a member have confirmed the commit.
+    pub(super) fn is_confirmed(&self, member: usize) -> bool {
+        !self.shares[member].participants.iter().any(|it| self.unconfirmed.contains(it))
+    }
+
+    /// Returns how often it has waited for replies.
+    pub(super) fn round_trips(&self) -> u32 {
+        self.round_trips
+    }
+
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.kept
+    }
+
+    /// Makes nodes whose memory is full refuse it, if it may need more there.
+    pub(super) fn need_room(&mut self) {
+        if self.room == Room::Unneeded {
+            self.room = Room::Needed;
+        }
     }
 
     pub(super) fn room(&self) -> Room {
@@ -237,7 +345,7 @@ impl Attempt {
 
     /// Notes the keys of a command for the statistics.
     pub(crate) fn note_keys(&mut self, found: Found, args: Args<'_>) {
-        found.row.keys.positions(args).for_each(|at| self.findings.prefix.add(args.at(at)));
+        found.row.keys.positions(args).for_each(|at| self.share().prefix.add(args.at(at)));
     }
 
     /// Ends the attempt at its nodes.
@@ -338,6 +446,9 @@ impl Attempt {
             self.participants.push(Participant { line, member, slots: Slots::NONE, queued: 0 });
         }
         let index = known.unwrap_or(self.participants.len() - 1);
+        if !self.share().participants.contains(&index) {
+            self.share().participants.push(index);
+        }
         let one = &mut self.participants[index];
         let more = slots.without(&one.slots);
         if known.is_none() || more != Slots::NONE {
@@ -349,6 +460,7 @@ impl Attempt {
                 false,
             );
             one.slots.add(&more);
+            self.is_asking = true;
         }
         Ok(index)
     }
@@ -362,25 +474,55 @@ impl Attempt {
         mode: Mode<'_>,
         when: When,
     ) -> Result<(usize, usize), Halt> {
+        let index = self.enlist(node, found).await?;
+        let replying = match when {
+            When::Now | When::Never { .. } => Replying::Now,
+            When::AtCommit => Replying::AtCommit,
+            When::Copied => Replying::Never,
+        };
+        if replying == Replying::Now {
+            self.share_time().await?;
+        }
+        if let When::Never { raises } = when {
+            self.unread.push(raises);
+        }
+        Ok((index, self.add(index, request, mode, replying)))
+    }
+
+    /// Makes a node a participant for a command. Returns the index of the participant.
+    async fn enlist(&mut self, node: NodeId, found: Found) -> Result<usize, Halt> {
         let epoch = self.router.routes().table().epoch();
         let index = self.join((node, epoch), Slots::NONE, Locking::Begin).await?;
         self.writes |= !found.row.has(flag::READONLY);
         if found.row.has(flag::WRITE) {
             self.track(node, None)?;
         }
-        if when != When::AtCommit {
-            self.share_time().await?;
-        }
-        if let When::Never { raises } = when {
-            self.unread.push(raises);
-        }
-        let (is_queued, events) = (when == When::AtCommit, mode.events.as_bytes());
+        Ok(index)
+    }
+
+    /// Sends a command to a participant. Returns the index of its reply within the reply to the commit.
+    fn add(&mut self, index: usize, request: &[u8], mode: Mode<'_>, replying: Replying) -> usize {
+        let (member, events) = (self.member(), mode.events.as_bytes());
         let mode = ClientMode { db: mode.db, proto: mode.proto, is_quiet: self.is_quiet };
-        let one = &mut self.participants[index];
-        one.line.send(&self.inbox, Verb::Add { is_queued, mode, events }, request, !is_queued);
+        let (one, asks) = (&mut self.participants[index], replying == Replying::Now);
+        one.line.send(&self.inbox, Verb::Add { replying, mode, member, events }, request, asks);
+        self.is_asking |= asks;
         let element = one.queued;
-        one.queued += usize::from(is_queued);
-        Ok((index, element))
+        one.queued += usize::from(replying == Replying::AtCommit);
+        element
+    }
+
+    /// Repeats a command on the copies of its keys, which must be locked. Returns its reply if that is needed before the
+    /// commit, and the copies have it. The command must then be sent with [`When::Copied`].
+    pub(crate) fn consult(
+        &mut self,
+        request: (Found, Args<'_>),
+        mode: Mode<'_>,
+        when: When,
+    ) -> Option<Bytes> {
+        let is_needed = when != When::AtCommit;
+        let has_effect = request.0.row.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0;
+        (is_needed || has_effect).then(|| self.copies.execute(request, mode))?.filter(|_| is_needed)
     }
 
     /// Locks the keys of a command, which must be on one node, and sends it there. Returns as [`Attempt::send_part`].
@@ -395,21 +537,38 @@ impl Attempt {
         let node = self.owner(found.row.keys.first(args).map_or(0, slot_of))?;
         self.lock(slots_of(found, args)).await?;
         let mut part = Part::whole(0, mode.db, args);
+        let copied = self.consult((found, args), mode, when);
+        let when = if copied.is_some() { When::Copied } else { when };
+        copied
+            .into_iter()
+            .for_each(|reply| self.inbox.put([&b"*1\r\n"[..], &reply].concat().into()));
         self.send_part((node, found), part.request.as_bytes(), mode, when).await
     }
 
     /// Sends a verb to the node of a locked slot. Its reply comes from [`Attempt::replies`].
-    pub(crate) fn ask(&self, slot: u16, verb: Verb<'_>) -> Result<(), Halt> {
-        let node = self.owner(slot)?;
-        let one = self.participants.iter().find(|one| one.line.party.node == node);
-        one.ok_or(Halt::Again)?.line.send(&self.inbox, verb, b"", true);
+    pub(crate) fn ask(&mut self, slot: u16, verb: Verb<'_>) -> Result<(), Halt> {
+        self.ask_node(self.owner(slot)?, verb)
+    }
+
+    fn ask_node(&mut self, node: NodeId, verb: Verb<'_>) -> Result<(), Halt> {
+        self.is_asking = true;
+        self.participant(node)?.line.send(&self.inbox, verb, b"", true);
         Ok(())
     }
 
-    /// Waits for the nodes. Returns the replies to the commands that were sent with [`When::Now`] since the last call.
+    fn participant(&self, node: NodeId) -> Result<&Participant, Halt> {
+        self.participants.iter().find(|one| one.line.party.node == node).ok_or(Halt::Again)
+    }
+
+    /// Waits for the locks and replies that it has asked for. Returns the replies to the commands that were sent with
+    /// [`When::Now`] since the last call.
     pub(crate) async fn replies(&mut self) -> Result<Vec<Bytes>, Halt> {
         let unwrap = |reply: Bytes| reply.slice(reply.len().min(b"*1\r\n".len())..);
-        let mut replies = self.inbox.replies().await?.into_iter().map(unwrap);
+        if std::mem::take(&mut self.is_asking) {
+            self.round_trips += 1;
+            self.inbox.answered().await?;
+        }
+        let mut replies = self.inbox.take()?.into_iter().map(unwrap);
         // These come first, since others are awaited before the script goes on.
         if self
             .unread
@@ -453,6 +612,7 @@ impl Attempt {
             let (epoch, needs_room) =
                 (self.router.routes().table().epoch(), self.room != Room::Unneeded);
             self.tell_all(Verb::Prepare { epoch, parties: &parties, needs_room }, false);
+            self.is_asking = true;
         }
         self.replies().await.map(drop)
     }
@@ -470,6 +630,17 @@ impl Attempt {
     /// Commits. Returns, for each participant, the array of the replies that were left for now. What the transaction has
     /// read counts only if this succeeds.
     pub(crate) async fn commit(&mut self) -> Result<Vec<Bytes>, Halt> {
+        let replies = self.commit_batch().await?;
+        let lacks_any = |reply: &Bytes| {
+            elements(reply).unwrap_or_default().into_iter().any(|at| reply[at] == *UNKEPT)
+        };
+        let was_asked = self.phase == Phase::Inquired;
+        let is_known = self.unconfirmed.is_empty() && !(was_asked && replies.iter().any(lacks_any));
+        if is_known { Ok(replies) } else { Err(Halt::InDoubt) }
+    }
+
+    /// Does the same, but also succeeds if only some participants confirm. The others get empty replies.
+    pub(super) async fn commit_batch(&mut self) -> Result<Vec<Bytes>, Halt> {
         self.prepare().await?;
         self.share_time().await?;
         let bytes_max = match self.router.server().config.clients_limit() {
@@ -486,15 +657,19 @@ impl Attempt {
         let replies = self.inbox.replies().await;
         if replies.is_ok() {
             let server = self.router.server();
-            let (nodes, separator) =
-                (self.participants.len(), server.config.text_of(Setting::StatsSeparator));
-            server.transactions.note_commit(&self.findings.prefix, nodes, &separator, now_ms());
+            let (separator, now) = (server.config.text_of(Setting::StatsSeparator), now_ms());
+            for Share { prefix, participants, .. } in self.shares.iter().filter(|it| !it.is_guest) {
+                server.transactions.note_commit(prefix, participants.len(), &separator, now);
+            }
         }
         if replies.is_err() && self.writes {
             self.tell_all(Verb::Seal, false);
             let outcome = Box::pin(self.learn_outcome()).await;
             self.end(Verb::Forget);
-            return outcome;
+            self.phase = Phase::Inquired;
+            let replies = outcome?;
+            self.unconfirmed.extend((0..replies.len()).filter(|&at| replies[at].is_empty()));
+            return Ok(replies);
         }
         self.end(Verb::End);
         Ok(replies?)
@@ -502,24 +677,35 @@ impl Attempt {
 
     /// Waits until the parties, or their standbys, have decided a commit that not all have confirmed.
     async fn learn_outcome(&self) -> Result<Vec<Bytes>, Halt> {
-        if !self.router.server().hides_failovers() {
+        let (asks, is_alone) = (self.router.server().hides_failovers(), self.member() == 0);
+        if !asks && is_alone {
             return Err(Halt::InDoubt);
+        } else if !asks {
+            self.inbox.drained().await;
         }
         let (since, mut replies) = (Timestamp::now(), Vec::new());
         for (place, one) in self.participants.iter().enumerate() {
             let reply = match self.inbox.arrived(place) {
-                None => self.router.inquire(one.member, self.inbox.id, Verb::Outcome, since).await,
+                None if asks => {
+                    self.router.inquire(one.member, self.inbox.id, Verb::Outcome, since).await
+                }
                 arrived => arrived,
             };
-            replies.push(reply.or_else(|| self.inbox.arrived(place)).ok_or(Halt::InDoubt)?);
+            if is_alone && reply.is_none() && self.inbox.arrived(place).is_none() {
+                return Err(Halt::InDoubt);
+            }
+            replies.push(reply);
         }
         // A standby has not tracked the reads.
         self.own.iter().for_each(|own| own.forget_all());
-        match replies.iter().filter(|reply| reply.is_empty()).count() {
-            0 => Ok(replies),
-            aborted if aborted == replies.len() => Err(Halt::Again),
-            _ => Err(Halt::InDoubt),
+        // The reply of a party that has aborted is empty.
+        let replies =
+            (0..).zip(replies).map(|(place, reply)| reply.or_else(|| self.inbox.arrived(place)));
+        let replies = Vec::from_iter(replies);
+        if replies.iter().all(|reply| reply.as_ref().is_some_and(Bytes::is_empty)) {
+            return Err(Halt::Again);
         }
+        Ok(replies.into_iter().map(Option::unwrap_or_default).collect())
     }
 }
 

@@ -8,8 +8,11 @@ use crate::coordinator::plan::transaction::{Origin, Source};
 use crate::coordinator::plan::{Planned, Scan, Stop};
 use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When, slots_of};
 use crate::resp::raw::encode_error;
-use crate::resp::{Args, Error};
+use crate::resp::{Args, ArgsBuf, Error, parse_int};
 use bytes::Bytes;
+
+/// The least COUNT of SCAN in a script. Scripts pass a page to `unpack`, which returns at most 8,000 values.
+const SCRIPT_PAGE: i64 = 4000;
 
 /// Adds a command to a transaction. Returns where its reply comes from: with [`When::Now`], not from the commit.
 pub(crate) async fn submit(
@@ -23,7 +26,21 @@ pub(crate) async fn submit(
         _ => send(attempt, request, mode, when).await?,
     };
     attempt.track_read(request)?;
+    if let (Origin::Known(reply), true) = (&origin, mode.in_script) {
+        attempt.note_names(reply);
+    }
     Ok(origin)
+}
+
+/// Returns a script's SCAN with a larger COUNT, which is only a hint. Each page costs a round trip while all keys are locked.
+fn with_long_pages(args: Args<'_>) -> Option<ArgsBuf> {
+    let at = (2..args.len()).step_by(2).rfind(|&at| args.is(at, "COUNT"));
+    let count = at.map_or(Some(1), |at| parse_int(args.get(at + 1)?))?;
+    // Of several, the last counts.
+    let page = SCRIPT_PAGE.to_string();
+    let words = Vec::from_iter(args.from(0).chain([&b"COUNT"[..], page.as_bytes()]));
+    (args.len().is_multiple_of(2) && (1..SCRIPT_PAGE).contains(&count))
+        .then(|| ArgsBuf::build(&words))
 }
 
 /// Executes SCAN at as many nodes as its COUNT needs.
@@ -32,7 +49,8 @@ async fn scan(
     (found, args): (Found, Args<'_>),
     mode: Mode<'_>,
 ) -> Result<Bytes, Halt> {
-    let mut scan = Scan::new(attempt.router.server(), args);
+    let longer = mode.in_script.then(|| with_long_pages(args)).flatten();
+    let mut scan = Scan::new(attempt.router.server(), longer.as_ref().map_or(args, ArgsBuf::args));
     while let Origin::Known(reply) = send(attempt, (found, scan.request()), mode, When::Now).await?
     {
         if !scan.add(reply, attempt.router.routes().table()) {
@@ -51,6 +69,9 @@ async fn send(
     let epoch = attempt.router.routes().table().epoch();
     attempt.note_keys(found, args);
     attempt.lock(slots_of(found, args)).await?;
+    if when == When::Now && mode.in_script {
+        attempt.copy_ahead(found, args, mode.db).await?;
+    }
     if epoch != attempt.router.routes().table().epoch() {
         return Err(Halt::Again);
     }
@@ -69,6 +90,9 @@ async fn send(
         Ok(Planned::Here(reply)) => return Ok(Origin::Known(reply)),
         Ok(Planned::Local) => return Ok(Origin::Local),
         Err(Stop::Fail(error)) if error == Error::CROSS_SLOT => {
+            if !matches!(found.across, Across::Sort) {
+                Box::pin(attempt.copy_keys(found, args, mode.db)).await?;
+            }
             let reply = Box::pin(across::execute(attempt, (found, args), mode)).await?;
             attempt.note_fetched(0)?;
             return Ok(Origin::Known(reply));
@@ -80,12 +104,16 @@ async fn send(
     };
     let parts: Vec<_> = parts.into_iter().map(|part| (attempt.id_of(part.node), part)).collect();
     let mut sources = Vec::with_capacity(parts.len());
+    let copied = attempt.consult((found, args), mode, when);
+    let when = if copied.is_some() { When::Copied } else { when };
     for (node, mut share) in parts {
         let (request, mode) = (share.request.as_bytes(), Mode { db: share.db, ..mode });
         let (part, element) = attempt.send_part((node, found), request, mode, when).await?;
         sources.push(Source { part, element, keys: share.keys });
     }
-    if when != When::Now {
+    if let Some(reply) = copied {
+        return Ok(Origin::Known(reply));
+    } else if when != When::Now {
         let own = matches!(found.row.route, Route::LocalAndNodes(_));
         return Ok(Origin::Nodes { sources, join, own });
     }

@@ -69,7 +69,7 @@ pub(crate) fn begin(router: &Rc<Router>, call: &mut Call<'_>, queue: &Queue) -> 
 }
 
 /// Returns the reply to an EXEC that has failed.
-fn failure(failure: Failure) -> Error {
+pub(super) fn failure(failure: Failure) -> Error {
     match failure {
         Failure::NotRun(error)
             if !matches!(error.kind(), ErrorCode::ClusterDown | ErrorCode::TryAgain) =>
@@ -80,32 +80,40 @@ fn failure(failure: Failure) -> Error {
     }
 }
 
+/// Adds the commands of a queue to a transaction. Returns where their replies come from.
+pub(super) async fn submit(
+    attempt: &mut Attempt,
+    client: &Arc<Client>,
+    queue: &Queue,
+    mut session: PredictedSession,
+) -> Result<Vec<Step>, Halt> {
+    let mut steps = Vec::with_capacity(queue.commands.len());
+    let mut catalog = Catalog::default();
+    for (found, args) in queued(queue) {
+        catalog.follow(found, args);
+        let mode = Mode::new(session.db, session.proto);
+        if let Some(follow) = found.row.run.follow {
+            follow(attempt.router.server(), args, &mut session);
+        }
+        let origin = match found.row.run.runs {
+            Some(_) => script::run(attempt, (client, &mut catalog), (found, args), mode).await?,
+            None => command::submit(attempt, (found, args), mode, When::AtCommit).await?,
+        };
+        if let Origin::Known(reply) = &origin {
+            attempt.keep(reply.len())?;
+        }
+        steps.push(Step { found, proto: mode.proto, origin });
+    }
+    Ok(steps)
+}
+
 impl Exec {
     async fn run(&mut self, attempt: &mut Attempt) -> Result<Executed, Halt> {
         if !self.is_watching(attempt) {
             return Ok(None);
         }
         attempt.lock(self.slots.clone()).await?;
-        let (mut session, mut steps) =
-            (self.session, Vec::with_capacity(self.queue.commands.len()));
-        let mut catalog = Catalog::default();
-        for (found, args) in queued(&self.queue) {
-            catalog.follow(found, args);
-            let mode = Mode::new(session.db, session.proto);
-            if let Some(follow) = found.row.run.follow {
-                follow(attempt.router.server(), args, &mut session);
-            }
-            let origin = match found.row.run.runs {
-                Some(_) => {
-                    script::run(attempt, (&self.client, &mut catalog), (found, args), mode).await?
-                }
-                None => command::submit(attempt, (found, args), mode, When::AtCommit).await?,
-            };
-            if let Origin::Known(reply) = &origin {
-                attempt.keep(reply.len())?;
-            }
-            steps.push(Step { found, proto: mode.proto, origin });
-        }
+        let steps = submit(attempt, &self.client, &self.queue, self.session).await?;
         attempt.prepare().await?;
         if !self.is_watching(attempt) || self.has_changed().await {
             return Ok(None);

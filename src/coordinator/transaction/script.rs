@@ -34,6 +34,7 @@ pub(super) async fn run(
     let server = attempt.router.server().clone();
     attempt.note_keys(found, args);
     attempt.lock(slots_of(found, args)).await?;
+    Box::pin(attempt.copy_keys(found, args, mode.db)).await?;
     // An attempt that meets a lock need not take a thread.
     attempt.replies().await?;
     if found.row.run.runs == Some(Runs::Function) {
@@ -48,7 +49,7 @@ pub(super) async fn run(
     };
     // An abort would not undo what a function does to the variables of its library.
     let may_run_ahead = attempt.may_run_ahead() && program.function().is_none();
-    let run = Run::new(&server, program, args);
+    let (run, member) = (Run::new(&server, program, args), attempt.member());
     let serving = async {
         let mut thread = run.start(calls.user(), keys, mode.proto, may_run_ahead).await?;
         loop {
@@ -77,14 +78,17 @@ pub(super) async fn run(
     let served = tokio::select! {
         biased;
         result = Box::pin(serving) => result,
-        error = run.supervise() => return Err(Halt::Fail(error)),
+        error = run.supervise() => return Err(Halt::Killed { member, error }),
     };
-    let mut result =
-        served.map_err(|halt| if run.is_killed() { halt } else { attempt.blame(halt) })?;
+    let mut result = served.map_err(|halt| match halt {
+        Halt::Fail(error) if run.is_killed() => Halt::Killed { member, error },
+        halt if run.is_killed() => halt,
+        halt => attempt.blame(halt),
+    })?;
     if run.is_killed() {
         let error = result.err().unwrap_or(KILLED);
         if calls.has_written {
-            return Err(Halt::Fail(error));
+            return Err(Halt::Killed { member, error });
         }
         result = Err(error);
     }

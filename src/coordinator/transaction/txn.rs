@@ -20,18 +20,22 @@
 //! | `Fail` with CLUSTERDOWN | the same as `Again` if a failover may help, and otherwise that error |
 //! | `Fail` with OOM | one more attempt if a script needed the memory, so that the script gets the error |
 //! | any other `Fail` | the client gets the error |
+//! | `Killed`, `Split` | for a batch, `batch.rs` decides; otherwise the client gets the error |
 //! | `InDoubt` | never another attempt, since this one may have committed. The client is told so |
 //!
 //! The first attempt takes locks as it needs them, and never waits for one. After a conflict, an attempt begins by
-//! waiting for all locks that were needed so far, node by node in the order of their ids. It never waits for a later
-//! lock, so there is no deadlock. After repeated conflicts, it locks whole nodes.
+//! waiting at the node that has refused, while it holds nothing. If that does not help, the next one waits for all locks
+//! that were needed so far, node by node in the order of their ids. No attempt waits for a later lock, so there is no
+//! deadlock. After repeated conflicts, it locks whole nodes.
 
 use super::attempt::{Attempt, Findings, Halt, Room, identify_link};
+use crate::cluster::NodeId;
 use crate::coordinator::router::Router;
 use crate::resp::{Error, ErrorCode};
 use crate::server::failure::Failure;
 use crate::server::sleep;
 use crate::state::colocation;
+use crate::state::transactions::ledger::Slots;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -49,13 +53,17 @@ pub(crate) struct Txn {
     findings: Findings,
     /// How long it has waited for tables.
     waited: Duration,
+    /// When the current attempt began, and what the last one needed.
+    began: Option<Instant>,
+    last_room: Room,
 }
 
 impl Txn {
     /// `room` is what its commands need, apart from scripts.
     pub(crate) fn new(router: &Rc<Router>, is_quiet: bool, room: Room) -> Self {
         let (own, findings) = (router.tracker().map(|_| router.clone()), Findings::default());
-        Txn { router: router.shared(), own, is_quiet, room, findings, waited: Duration::ZERO }
+        let (router, waited) = (router.shared(), Duration::ZERO);
+        Txn { router, own, is_quiet, room, findings, waited, began: None, last_room: room }
     }
 
     /// Lets `run` make attempts until one succeeds, or fails for good.
@@ -64,14 +72,7 @@ impl Txn {
         mut run: impl AsyncFnMut(&mut Attempt) -> Result<T, Halt>,
     ) -> Result<T, Failure> {
         loop {
-            let began = self.router.has_pairs().then(Instant::now);
-            let mut attempt = Attempt::new(
-                self.router.clone(),
-                self.own.clone(),
-                self.is_quiet,
-                self.room,
-                self.findings,
-            );
+            let mut attempt = self.attempt();
             let attempted = async {
                 attempt.begin().await?;
                 run(&mut attempt).await
@@ -80,21 +81,61 @@ impl Txn {
                 Ok(result) => return Ok(result),
                 Err(halt) => halt,
             };
-            let room = attempt.room();
-            self.findings = attempt.abort();
-            // An attempt to connect may take much longer than the pause after it.
-            if let (Some(began), Halt::Fail(_)) = (began, &halt) {
-                self.waited += began.elapsed();
-            }
-            if let Err(failure) = self.recover(halt, room).await {
-                self.router.server().transactions.failed.fetch_add(1, Relaxed);
-                return Err(failure);
-            }
+            self.abort(attempt, &halt);
+            self.recover(halt).await?;
         }
     }
 
-    /// Prepares for another attempt, if one can help. `room` is what the last attempt needed.
-    async fn recover(&mut self, halt: Halt, room: Room) -> Result<(), Failure> {
+    /// Makes the first attempt wait for its locks at a node, without a conflict before.
+    pub(super) fn expect_conflict_at(&mut self, node: Option<NodeId>) {
+        self.findings.contested = node;
+    }
+
+    /// Adds to the slots for which the next attempt may wait.
+    pub(super) fn expect_slots(&mut self, slots: Slots) {
+        self.findings.slots.add(&slots);
+    }
+
+    pub(super) fn forget_slots(&mut self) {
+        self.findings.slots = Slots::NONE;
+    }
+
+    /// Makes it fail as soon as it would have to wait for a table.
+    pub(super) fn wait_no_longer(&mut self) {
+        self.waited = self.router.wait_max();
+    }
+
+    /// Returns the next attempt, which must [begin](Attempt::begin) first.
+    pub(super) fn attempt(&mut self) -> Attempt {
+        self.began = self.router.has_pairs().then(Instant::now);
+        let findings = std::mem::take(&mut self.findings);
+        Attempt::new(self.router.clone(), self.own.clone(), self.is_quiet, self.room, findings)
+    }
+
+    /// Ends an attempt that has met a halt.
+    pub(super) fn abort(&mut self, attempt: Attempt, halt: &Halt) {
+        self.last_room = attempt.room();
+        self.findings = attempt.abort(halt);
+        // An attempt to connect may take much longer than the pause after it.
+        if let (Some(began), Halt::Fail(_)) = (self.began, halt) {
+            self.waited += began.elapsed();
+        }
+    }
+
+    /// Returns the failure of a request whose commit is not confirmed.
+    pub(super) fn in_doubt() -> Failure {
+        let why = "a node did not confirm the commit, which takes effect on all remaining nodes or on none";
+        Failure::MayHaveRun(why.to_owned())
+    }
+
+    /// Prepares for another attempt, if one can help.
+    pub(super) async fn recover(&mut self, halt: Halt) -> Result<(), Failure> {
+        let recovered = self.try_to_recover(halt, self.last_room).await;
+        recovered
+            .inspect_err(|_| _ = self.router.server().transactions.failed.fetch_add(1, Relaxed))
+    }
+
+    async fn try_to_recover(&mut self, halt: Halt, room: Room) -> Result<(), Failure> {
         match halt {
             Halt::Fail(error)
                 if error == Error::OOM && room == Room::ForScript && !self.findings.is_full =>
@@ -102,16 +143,11 @@ impl Txn {
                 self.findings.is_full = true;
             }
             Halt::Fail(error) => self.outlast(error).await?,
-            Halt::Conflict => {
-                self.findings.conflicts += 1;
-                self.router.server().transactions.conflicts.fetch_add(1, Relaxed);
-            }
-            Halt::InDoubt => {
-                let why = "a node did not confirm the commit, which takes effect on all remaining nodes or on none";
-                return Err(Failure::MayHaveRun(why.to_owned()));
-            }
+            Halt::Conflict => _ = self.router.server().transactions.conflicts.fetch_add(1, Relaxed),
+            Halt::Killed { error, .. } => return Err(error.into()),
+            Halt::InDoubt => return Err(Txn::in_doubt()),
             Halt::Overrun => self.findings.has_overrun = true,
-            Halt::Again => self.await_table().await?,
+            Halt::Again | Halt::Split { .. } => self.await_table().await?,
             Halt::Unlinked(node) => {
                 if let Some(own) = &self.own
                     && let Err(error) = identify_link(own, node).await

@@ -100,6 +100,20 @@ function showRules({ transactions }) {
   ]);
 }
 
+/** @param {Stats} report */
+function showTransactions({ transactions }) {
+  const { committed = 0, conflicts = 0, batches = 0, batched_requests: batched = 0, largest_batch: largest = 0 } = transactions ?? {};
+  const sizes = batches ? ` Batches had ${(batched / batches).toFixed(1)} requests on average, and ${count(largest)} at most.` : "";
+  byId("transactions").hidden = !committed;
+  update(byId("transactions"), `Transactions across nodes: ${count(committed)} committed, ${count(conflicts)} conflicts.${sizes}`);
+  const awaited = transactions?.awaited_keys ?? [];
+  byId("awaited").hidden = !awaited.length;
+  showTable("awaited", awaited, "", [
+    { title: "Key that transactions waited for", value: (row) => row.key },
+    { title: "Waits", value: (row) => row.waits, show: count },
+  ]);
+}
+
 /** @type {(live: Live, nodes: Owner[]) => HTMLElement[]} */
 function slotMap({ slots, cluster }, nodes) {
   if (!cluster) return [];
@@ -148,6 +162,7 @@ export function showCluster(live) {
   showMachines(live.machines);
   showNodes(report, nodes);
   showRules(report);
+  showTransactions(report);
   update(byId("slots"), ...slotMap(live, nodes));
   const groups = Object.entries({
     Coordinators: cluster?.status ? coordinators(cluster.status) : [],

@@ -31,7 +31,16 @@ interface Stats {
   "big-keys": { key: string; node: string; db: number; bytes: number; type: string; elements: number }[];
   nodes: { addr: string; state: string; cache: Usage; commands_per_s: number; latency: Latency }[];
   standbys?: { pairs: { owner: string; standby: string; state: string }[]; spare: string[] };
-  transactions?: { colocate: string; automatic: { prefix: string; crossed_per_s: number }[] };
+  transactions?: {
+    colocate: string;
+    automatic: { prefix: string; crossed_per_s: number }[];
+    committed: number;
+    conflicts: number;
+    batches: number;
+    batched_requests: number;
+    largest_batch: number;
+    awaited_keys: { key: string; waits: number }[];
+  };
 }
 
 type Latency = { p50_us: number; p99_us: number };

@@ -10,6 +10,7 @@ use crate::command::{NO_PARTS, flag, lookup};
 use crate::node::Node;
 use crate::resp::{Args, Error, Reply};
 use crate::server::Call;
+use crate::state::Stock;
 use crate::state::transactions::ledger::verb::ClientMode;
 use crate::state::{Request, Ticket};
 use crate::store::Busy;
@@ -81,24 +82,21 @@ impl Node {
         Ok(())
     }
 
-    /// Executes PROBE.
-    pub(in crate::node) fn probe(
+    /// Executes PROBE or COUNT.
+    pub(in crate::node) fn stock(
         &self,
         now: u64,
         (db, key): (u8, &[u8]),
         kind: Kind,
-        reply: &mut Reply<'_>,
-    ) -> Result<(), Error> {
+    ) -> Result<Stock, Error> {
         let locked = self.store.request_keys(db, now, std::iter::once(key));
         let mut keyspace = locked.map_err(|Busy| self.node.server.scripts.running.busy())?;
-        let (exists, elements) = (keyspace.contains(key), keyspace.elements(key, kind));
-        reply.array(1);
-        reply.simple(match elements {
-            0 if exists => "other",
-            0 => "none",
-            _ if self.node.server.waiters.is_promised(key, db, kind, elements) => "promised",
-            _ => "ready",
-        });
-        Ok(())
+        Ok(match keyspace.elements(key, kind) {
+            0 => Stock { is_other: keyspace.contains(key), ..Stock::default() },
+            elements => {
+                let promised = self.node.server.waiters.promised(key, db, kind).min(elements);
+                Stock { is_other: false, elements, promised }
+            }
+        })
     }
 }

@@ -2,19 +2,23 @@
 //! have the same effects.
 
 use crate::cluster::failover::records::REPLY_BYTES_MAX;
-use crate::command::{self, Action, Actor, Context, Found, all, flag};
+use crate::command::{self, Action, Actor, Context, Found, REPEATED_BYTES_MAX, all, flag};
+use crate::feature::Feature;
 use crate::node::{blocking, transaction};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::server::Session;
-use crate::state::transactions::ledger::{Due, Step, Work};
+use crate::state::transactions::ledger::{Due, Step, UNKEPT, Work};
 use crate::state::{NodeHandle, Tracking};
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{Classes, FillLease, FillStats, Keyspace, Store};
-use bytes::Bytes;
+use bytes::BytesMut;
 
 const TOO_LARGE: Error = Error::new(
     "ERR the replies of this transaction are larger than maxmemory-clients or 1 GB; its writes were executed",
 );
+
+/// An outcome keeps a reply of up to this many bytes however large the others are.
+const SHORT_BYTES_MAX: usize = 256;
 
 /// Returns the command of a step, unless only its reply matters.
 pub(super) fn request(step: &Step) -> Option<(Found, Args<'_>)> {
@@ -106,7 +110,8 @@ fn grant_leases(
     }
 }
 
-/// Applies a branch and unlocks its slots. Replies with the array of the queued commands' replies.
+/// Applies a branch and unlocks its slots. Replies with the array of the queued commands' replies, of which those to
+/// each member of a batch may take `bytes_max`.
 pub(super) fn apply(
     node: &NodeHandle,
     stats: &WorkerStats,
@@ -134,9 +139,18 @@ pub(super) fn apply(
     announced.inspect(|cluster| cluster.announce(client.id, epoch));
     let mut cx = Context::new(server, session, &mut keyspace);
     reply.array(work.steps.iter().filter(|step| step.is_queued).count());
+    let mut outcome = server.waiters.delegated.noted(id).map(|_| Outcome::new(reply.out));
+    let has_lease = || server.member().is_some_and(|cluster| cluster.has_lease());
+    let (mut member, mut member_start) = (0, 0);
     let mut reads = work.reads.iter().peekable();
     let reader = Tracking::number(work.tracker);
     for (at, mut step) in work.steps.into_iter().enumerate() {
+        if std::mem::replace(&mut member, step.member) != step.member {
+            member_start = reply.out.len();
+            if !cx.ready.is_empty() && !work.is_read && has_lease() {
+                blocking::serve(node, &mut cx);
+            }
+        }
         if at == work.drafted {
             grant_leases(&mut cx, store, &mut granted);
         }
@@ -145,7 +159,8 @@ pub(super) fn apply(
                 cx.keyspace.add_reader(key, reader);
             }
         }
-        let has_room = reply.out.len() <= bytes_max;
+        let start = reply.out.len();
+        let has_room = start - member_start <= bytes_max && start <= REPEATED_BYTES_MAX;
         let request =
             request(&step).filter(|(found, _)| has_room || !found.row.has(flag::READONLY));
         let output = request.map(|request| apply_step(&mut cx, request, &step, stats));
@@ -153,6 +168,9 @@ pub(super) fn apply(
             _ if !step.is_queued => {}
             Some(mut output) if has_room => reply.append(&mut output),
             _ => reply.error(&TOO_LARGE),
+        }
+        if let Some(outcome) = outcome.as_mut().filter(|_| step.is_queued) {
+            outcome.add(reply.out, has_room.then_some(reply.out.len() - start));
         }
     }
     grant_leases(&mut cx, store, &mut granted);
@@ -162,9 +180,9 @@ pub(super) fn apply(
     }
     reads.for_each(|(_, key)| cx.keyspace.add_reader(key, reader));
     announced.inspect(|cluster| cluster.forget(client.id));
-    keep_outcome(node, id, reply.out);
+    outcome.into_iter().for_each(|outcome| outcome.keep(node, id));
     node.ledger.applied(id);
-    if !cx.ready.is_empty() && !server.member().is_some_and(|cluster| cluster.has_lease()) {
+    if !cx.ready.is_empty() && !has_lease() {
         // The slots may have another owner. A retry checks that.
         cx.ready.clear();
         server.waiters.call();
@@ -174,13 +192,39 @@ pub(super) fn apply(
     blocking::finish(node, &mut cx);
 }
 
-/// Keeps the reply to a commit, in case its coordinator does not get it.
-fn keep_outcome(node: &NodeHandle, id: u64, reply: &Output) {
-    let outcomes = &node.server.waiters.delegated;
-    if reply.len() > REPLY_BYTES_MAX {
-        outcomes.forget(&node.replication, id);
-    } else if outcomes.noted(id).is_some() {
-        outcomes.note(&node.replication, id, Bytes::copy_from_slice(&reply.end(reply.len())));
+/// The reply to a commit, which is kept in case its coordinator does not get it.
+struct Outcome {
+    bytes: BytesMut,
+    is_whole: bool,
+}
+
+impl Outcome {
+    /// Begins with the head of the array.
+    fn new(head: &Output) -> Self {
+        Outcome { bytes: BytesMut::from(&*head.end(head.len())), is_whole: true }
+    }
+
+    /// Adds the reply to a command: the last `len` bytes of the output, if there was room for it.
+    fn add(&mut self, out: &Output, len: Option<usize>) {
+        let fits =
+            |&len: &usize| len <= SHORT_BYTES_MAX || self.bytes.len() + len <= REPLY_BYTES_MAX;
+        match len.filter(fits) {
+            Some(len) => self.bytes.extend_from_slice(&out.end(len)),
+            None => {
+                self.bytes.extend_from_slice(UNKEPT);
+                self.is_whole = false;
+            }
+        }
+    }
+
+    fn keep(self, node: &NodeHandle, id: u64) {
+        let outcomes = &node.server.waiters.delegated;
+        // A coordinator of an earlier release would pass the placeholder on to its client.
+        if self.is_whole || node.server.metadata.supports(Feature::Batches) {
+            outcomes.note(&node.replication, id, self.bytes.freeze());
+        } else {
+            outcomes.forget(&node.replication, id);
+        }
     }
 }
 

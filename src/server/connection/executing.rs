@@ -10,11 +10,12 @@ use crate::server::colocation::Waits;
 use crate::server::dispatch::{
     BATCH_MAX, Call, Outcome, Service, dispatch, dispatch_in_doubt, log_in_if_open, refuse_unknown,
 };
-use crate::server::metadata;
+use crate::server::{Server, metadata};
 use crate::spec::Route;
 use crate::state::Exposure;
 use crate::state::ReplyMode;
 use crate::stats::Timestamp;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// After a batch has taken this long, a coordinator may have given up the rest of it.
 const LONG_BATCH_NS: u64 = 10_000_000;
@@ -189,6 +190,7 @@ impl<S: Service> Connection<S> {
             let mut is_paused = false;
             match (outcome, request.found) {
                 (Outcome::Wait, _) => {
+                    Self::count_wait(server);
                     self.gate = Gate::UntilAnswered;
                     return false;
                 }
@@ -256,6 +258,9 @@ impl<S: Service> Connection<S> {
             progress.last = found.map(|found| found.id).or(progress.last);
             progress.consumed = end;
             if outcome == Outcome::UnderWay {
+                if end < self.input.len() {
+                    Self::count_wait(server);
+                }
                 self.gate = Gate::UntilAnswered;
                 return false;
             }
@@ -264,6 +269,14 @@ impl<S: Service> Connection<S> {
             }
         }
         true
+    }
+
+    /// Counts that a request cannot be executed until earlier ones are answered.
+    #[cold]
+    fn count_wait(server: &Server) {
+        if Self::FORWARDS {
+            server.transactions.pipeline_waits.fetch_add(1, Relaxed);
+        }
     }
 
     /// Executes the complete requests in the buffer while there is room for their replies. Returns whether any was

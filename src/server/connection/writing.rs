@@ -123,8 +123,9 @@ impl<S: Service> Connection<S> {
             // An invalidation must follow the values that EXEC has read.
             return;
         }
-        // What a coordinator pushes has been held at its node, or only invalidates keys.
-        if !Self::FORWARDS {
+        // What a coordinator pushes has been held at its node, or only invalidates keys. A link for transactions
+        // is only told that a wait for locks is over.
+        if !Self::FORWARDS && !self.session.carries_transactions {
             self.session.exposure.bits |= Exposure::PUSHED;
         }
         // In Redis the output of MONITOR counts as replies, whereas messages do not.

@@ -9,7 +9,7 @@ use crate::collections::Kind;
 use crate::resp::Proto;
 use crate::state::{Awaited, BlockingRequest, Client, Ticket};
 use crate::store::Store;
-use queues::{Offer, Queues};
+use queues::{Offer, Queues, Turn};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -120,15 +120,27 @@ impl Waiters {
     /// Adds a waiter for a key, after the others, unless it is a notice that is requested again. The caller must hold
     /// the lock of the key's shard, so that no write is missed.
     pub fn add(&self, key: &[u8], db: u8, need: Need, waiter: Waiter) -> Position {
-        let mut earlier = None;
+        self.add_aged((key, db, need), waiter, None)
+    }
+
+    /// Does the same for a client that may have waited for `age_us` already. It goes before those that came later.
+    pub(crate) fn add_aged(
+        &self,
+        interest: (&[u8], u8, Need),
+        waiter: Waiter,
+        age_us: Option<u64>,
+    ) -> Position {
+        let mut turn = Turn::After { age_us: age_us.unwrap_or(0) };
         if let Waiter::Notice(notice) = &waiter
             && !notice.client.note_notice(notice.number)
         {
             // A number stands for one notice.
             self.remove_notice(notice.client.id, notice.number);
-            earlier = Some(notice.number);
+            if age_us.is_none() {
+                turn = Turn::Again { number: notice.number };
+            }
         }
-        self.change(|queues| queues.add((key, db, need), waiter, earlier))
+        self.change(|queues| queues.add(interest, waiter, turn))
     }
 
     /// Returns the first waiter of a key, or the first one behind a position. Those with the same database and need follow
@@ -206,10 +218,19 @@ impl Waiters {
     /// Returns whether clients of coordinators were notified of all `elements` of a key, and are about to pop them. The
     /// caller must hold the lock of the key's shard.
     pub fn is_promised(&self, key: &[u8], db: u8, kind: Kind, elements: usize) -> bool {
-        let need = Need::Notice(Awaited::Elements(kind));
-        self.queues().by_key.get(key).is_some_and(|key| {
-            key.find(db, &need).is_ok_and(|at| key.queues[at].offer.open >= elements)
-        })
+        self.open_offers(key, db, kind).is_some_and(|open| open >= elements)
+    }
+
+    /// Returns of how many elements of a key such clients were notified.
+    pub(crate) fn promised(&self, key: &[u8], db: u8, kind: Kind) -> usize {
+        self.open_offers(key, db, kind).unwrap_or(0)
+    }
+
+    fn open_offers(&self, key: &[u8], db: u8, kind: Kind) -> Option<usize> {
+        let queues = self.queues();
+        let key = queues.by_key.get(key)?;
+        let at = key.find(db, &Need::Notice(Awaited::Elements(kind))).ok()?;
+        Some(key.queues[at].offer.open)
     }
 
     /// Returns whether coordinators wait for notifications about a key.

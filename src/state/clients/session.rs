@@ -94,6 +94,8 @@ pub struct Session {
     /// It was undone, and waits for locked slots.
     pub(crate) repeats_script: bool,
     pub(crate) trial: Trial,
+    /// On a node: it is a coordinator's link for transactions.
+    pub(crate) carries_transactions: bool,
     pub(crate) in_flight: InFlight,
     /// SCRIPT DEBUG was refused, so the next script is, too.
     pub(crate) expects_debugger: bool,
@@ -152,6 +154,7 @@ impl Session {
             in_script: false,
             mixes_slots: false,
             repeats_script: false,
+            carries_transactions: false,
             trial: Trial::default(),
             in_flight: InFlight::default(),
             expects_debugger: false,

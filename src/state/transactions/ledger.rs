@@ -32,6 +32,10 @@ use tokio::sync::Notify;
 /// The refusals after which a coordinator starts the transaction again. No client sees them.
 pub(crate) const CONFLICT: Error = Error::new("CONFLICT another transaction has locked a slot");
 pub(crate) const ABORTED: Error = Error::new("ABORTED this node has given the transaction up");
+/// The refusal of a batch that has to end before the member whose position follows this text.
+pub(crate) const SPLIT: &str = "SPLIT ";
+/// Stands for the reply to a command in the outcome of a commit, if that reply was too large to be kept.
+pub(crate) const UNKEPT: &[u8] = b"-UNKEPT\r\n";
 
 const IN_DOUBT: Error = Error::new(
     "TRYAGAIN a transaction whose coordinator or node has failed still locks these keys; nothing was executed",

@@ -2,9 +2,11 @@
 //! (`command/scripting/trial.rs`).
 //!
 //! Nothing may overtake a script that can still be returned. So only scripts that directly follow it on its link are
-//! sent meanwhile, which the node returns with it.
+//! sent meanwhile, which the node returns with it. A confined script (`command/scripting/confinement.rs`) is never returned,
+//! so it keeps its order as a plain command does.
 
 use crate::cluster::slot_of;
+use crate::command::scripting::confinement::is_confined;
 use crate::command::scripting::trial::{NEEDS_OTHERS, SKIPPED};
 use crate::command::{Found, Runs, script_named};
 use crate::coordinator::Coordinator;
@@ -22,6 +24,7 @@ use crate::resp::{Args, ArgsBuf, Error, Output, put_bulk, put_header};
 use crate::script::Script;
 use crate::server::failure::NodeReply;
 use crate::server::{Call, Client, Outcome};
+use crate::state::Atomicity;
 use crate::stats::Timestamp;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -75,9 +78,20 @@ impl Coordinator {
         usage_of(script.as_deref(), found, args)
     }
 
-    /// Returns whether a script has needed other nodes when it was last tried.
-    pub(crate) fn was_returned(&self, found: Found, args: Args<'_>) -> bool {
-        self.router.returned.has(|| self.usage(found, args))
+    /// Returns whether a local node may try a script now. If not, [`Coordinator::try_script`] decides.
+    #[inline]
+    pub(crate) fn may_try_locally(&self, call: &Call<'_>, found: Found, args: Args<'_>) -> bool {
+        let script = || found.row.run.runs.and_then(|runs| script_named(call.server, runs, args));
+        // Any other script may use keys of other nodes, or publish there, and must not overtake the client's requests.
+        let is_in_turn =
+            call.replies.borrow().waiting() == 0 || script().as_deref().is_some_and(is_confined);
+        let may_be_queued = call.session.in_flight.prefers_batch
+            || self.contend(call, std::iter::once((found, args)));
+        let is_costly =
+            || script().is_none_or(|it| self.router.returned.is_simple(&it.digest) == Some(false));
+        is_in_turn
+            && (!may_be_queued || is_costly())
+            && !self.router.returned.has(|| self.usage(found, args))
     }
 
     /// Records that a local node has returned a script, so that its next run is a transaction.
@@ -93,10 +107,15 @@ impl Coordinator {
         args: Args<'_>,
     ) -> Outcome {
         let follows = call.replies.borrow().waiting() > 0;
-        if follows && !call.session.in_flight.are_scripts {
-            return Outcome::Wait;
-        }
+        let follows_scripts = follows && call.session.in_flight.are_scripts;
         let script = script_named(call.server, runs, args);
+        let is_plain = !follows_scripts
+            && call.server.atomicity() != Atomicity::Strict
+            && call.session.caching.is_none()
+            && script.as_deref().is_some_and(is_confined);
+        if follows && !follows_scripts && !is_plain {
+            return wait_for_order(call);
+        }
         let is_unknown = script.is_none() && matches!(runs, Runs::Digest(_));
         if is_unknown && self.learn(call, std::iter::once(args.at(1))) {
             return Outcome::Wait;
@@ -108,6 +127,11 @@ impl Coordinator {
             Err(Stop::Wait) => return self.try_later(call, since),
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };
+        if let Some(script) = script.as_deref().filter(|_| !follows)
+            && let Some(outcome) = self.queue_script(call, (found, args), script)
+        {
+            return outcome;
+        }
         let usage = usage_of(script.as_deref(), found, args);
         if self.router.returned.is_expected(usage) {
             if !follows {
@@ -115,17 +139,22 @@ impl Coordinator {
             }
             return self.transact(call, found, args);
         }
+        if !follows_scripts && !Self::is_in_turn(call, Class::Slow) {
+            return Outcome::Wait;
+        }
         let (routes, client) = (self.router.routes(), call.session.client.clone());
         let link = routes.link(node, call.session.proto(), Class::Slow);
-        let in_flight = &mut call.session.in_flight;
-        if follows && link.sent_scripts().last != Some((client.id, in_flight.scripts)) {
-            return Outcome::Wait;
+        if follows_scripts
+            && link.sent_scripts().last != Some((client.id, call.session.in_flight.scripts))
+        {
+            return wait_for_order(call);
         }
         if !link.accepts() {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
-        (in_flight.are_scripts, in_flight.scripts) = (true, in_flight.scripts.wrapping_add(1));
-        link.sent_scripts().last = Some((client.id, in_flight.scripts));
+        let in_flight = &mut call.session.in_flight;
+        (in_flight.are_scripts, in_flight.scripts) = (!is_plain, in_flight.scripts.wrapping_add(1));
+        link.sent_scripts().last = (!is_plain).then_some((client.id, in_flight.scripts));
         let db = call.session.db();
         let tried = Box::new(Tried {
             router: self.router.clone(),
@@ -140,10 +169,16 @@ impl Coordinator {
         let rules = carried(call.session, found).unwrap_or_default();
         let envelope = Envelope::of(call.session);
         let target = Target::Other(tried);
-        link.send(envelope, call.started, target, |out| encode(out, follows, rules, args));
+        link.send(envelope, call.started, target, |out| encode(out, follows_scripts, rules, args));
         // Otherwise, monitors would see the client's next request before the calls of this script.
         if call.server.monitors.is_empty() { Outcome::Pending } else { Outcome::UnderWay }
     }
+}
+
+/// Makes a script wait for the earlier requests of its client.
+fn wait_for_order(call: &mut Call<'_>) -> Outcome {
+    call.session.in_flight.prefers_batch = true;
+    Outcome::Wait
 }
 
 fn encode(out: &mut Output, follows: bool, rules: &str, args: Args<'_>) {

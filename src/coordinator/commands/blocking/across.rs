@@ -1,101 +1,215 @@
 //! Attempts on keys of several nodes. Each is one transaction, and nothing is locked in between.
 
-use super::Waiting;
+use super::{Waiting, puts_back};
 use crate::cluster::slot_of;
+use crate::command::Found;
+use crate::coordinator::link::waiters::Taker;
 use crate::coordinator::link::wakeups::{POLL, Wakeup};
 use crate::coordinator::plan::Stop;
-use crate::coordinator::transaction::attempt::{Attempt, Halt, Room, When};
+use crate::coordinator::plan::transaction::NodeReplies;
+use crate::coordinator::router::Router;
+use crate::coordinator::router::scheduler::MEMBERS_MAX;
+use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, Room, When};
 use crate::coordinator::transaction::command::submit;
 use crate::coordinator::transaction::txn::Txn;
-use crate::resp::raw::{is_busy, text};
+use crate::feature::Feature;
+use crate::resp::raw::{encode_error, is_busy};
 use crate::resp::{Args, Error, ErrorCode, is_nothing};
 use crate::server::sleep;
 use crate::state::transactions::ledger::verb::Verb;
+use crate::state::{BlockingRequest, Stock};
+use crate::stats::Timestamp;
 use bytes::Bytes;
+use std::rc::Rc;
 
 impl Waiting {
     /// Executes a request without blocking. Returns its reply, unless the client does not wait any more.
     pub(super) async fn transact(&self, args: Args<'_>) -> Option<Bytes> {
-        let run = async |attempt: &mut Attempt| self.commit(attempt, args).await;
+        let run = async |attempt: &mut Attempt| {
+            let origin = submit(attempt, (self.found, args), self.mode(), When::AtCommit).await?;
+            attempt.prepare().await?;
+            if self.is_over() {
+                return Ok(None);
+            }
+            Ok(Some(origin.reply(self.caller.proto(), &attempt.commit().await?)))
+        };
         let done = Txn::new(&self.router, self.caller.is_quiet, Room::Needed).complete(run).await;
         done.unwrap_or_else(|failure| Some(failure.encode()))
     }
 
-    async fn commit(&self, attempt: &mut Attempt, args: Args<'_>) -> Result<Option<Bytes>, Halt> {
-        let origin = submit(attempt, (self.found, args), self.mode(), When::AtCommit).await?;
-        attempt.prepare().await?;
-        if self.is_over() {
-            return Ok(None);
-        }
-        Ok(Some(origin.reply(self.caller.proto(), &attempt.commit().await?)))
-    }
-
     /// Like [`Waiting::pop`], but sees all keys at one moment.
     pub(super) async fn pop_across(&self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
-        let has_owner = |key: &usize| !matches!(self.node(*key), Err(Stop::Wait));
-        let mut keys: Vec<usize> = self.blocked.request.numbers().filter(has_owner).collect();
-        while !keys.is_empty() && !self.is_over() {
-            let run = async |attempt: &mut Attempt| self.pop_first(attempt, &keys, watched).await;
-            let error = match Txn::new(&self.router, self.caller.is_quiet, Room::Needed)
-                .complete(run)
-                .await
-            {
-                Ok(reply) => return reply,
+        let takers = [self.taker(!watched.is_empty())];
+        let (router, found, request) = (&self.router, self.found, &self.blocked.request);
+        Round { router, found, request, takers: &takers, watched, is_called: true }.run().await;
+        takers[0].reply.take()
+    }
+}
+
+/// Serves clients with the same request from its keys, in their order.
+pub(super) struct Round<'a> {
+    pub(super) router: &'a Rc<Router>,
+    pub(super) found: Found,
+    pub(super) request: &'a BlockingRequest,
+    pub(super) takers: &'a [Rc<Taker>],
+    pub(super) watched: &'a [Option<Wakeup>],
+    /// Something may have changed for the clients that have waited. Otherwise it runs for the sake of new ones.
+    pub(super) is_called: bool,
+}
+
+/// A client, and the position of the key from which it pops.
+struct Pop<'a> {
+    taker: &'a Taker,
+    key: usize,
+}
+
+impl Round<'_> {
+    /// Returns whether further clients may be served at once.
+    pub(super) async fn run(&self) -> bool {
+        let has_owner = |key: &usize| {
+            let slot = slot_of(self.request.key(*key));
+            !matches!(self.router.node_of(&self.router.routes(), slot), Err(Stop::Wait))
+        };
+        let mut keys: Vec<usize> = self.request.numbers().filter(has_owner).collect();
+        while !keys.is_empty() && self.takers.iter().any(|it| it.is_waiting()) {
+            let run = async |attempt: &mut Attempt| self.attempt(attempt, &keys).await;
+            let done = Txn::new(self.router, false, Room::Needed).complete(run).await;
+            let error = match done {
+                Ok(has_more) => return has_more,
                 Err(failure) => failure.encode(),
             };
-            if watched.is_empty()
-                || !(is_busy(&error) || ErrorCode::of_reply(&error) == Some(ErrorCode::TryAgain))
-            {
-                return Some(error);
+            let is_passing =
+                is_busy(&error) || ErrorCode::of_reply(&error) == Some(ErrorCode::TryAgain);
+            let has_assigned = self.takers.iter().any(|it| it.is_assigned.get());
+            for taker in self.takers.iter().filter(|it| it.is_waiting()) {
+                let is_concerned = match has_assigned {
+                    true => taker.is_assigned.get(),
+                    false => self.is_called || !taker.is_checked.get(),
+                };
+                if is_concerned && !(is_passing && taker.is_checked.get()) {
+                    taker.answer(error.clone());
+                }
+            }
+            self.release();
+            if !is_passing {
+                return has_assigned;
             }
             // A busy node must not hide the elements of another.
             let count = keys.len();
-            keys.retain(|&key| notice(watched, key).is_some());
+            keys.retain(|&key| self.notice(key).is_some());
             if keys.len() == count {
-                // The client would be notified again at once.
+                // The clients would be notified again at once.
                 sleep(POLL).await;
                 break;
             }
         }
-        None
+        false
     }
 
-    /// Pops from the first of the keys with these numbers that has something for the client.
-    async fn pop_first(
-        &self,
-        attempt: &mut Attempt,
-        keys: &[usize],
-        watched: &[Option<Wakeup>],
-    ) -> Result<Option<Bytes>, Halt> {
-        let (request, kind) = (&self.blocked.request, self.found.row.group.kind());
+    /// Returns the notification about the key with this number, if it has arrived.
+    fn notice(&self, key: usize) -> Option<&Wakeup> {
+        self.watched.get(key)?.as_ref().filter(|one| one.is_ready())
+    }
+
+    /// Lets the clients stop waiting for whom nothing is being popped any more.
+    fn release(&self) {
+        self.takers
+            .iter()
+            .filter(|it| it.is_assigned.take())
+            .for_each(|it| it.changed.notify_one());
+    }
+
+    /// Pops from the keys with these numbers.
+    async fn attempt(&self, attempt: &mut Attempt, keys: &[usize]) -> Result<bool, Halt> {
+        self.release();
+        let (request, kind, db) =
+            (self.request, self.found.row.group.kind(), self.takers[0].blocked.db);
+        let has_batches = self.router.server().metadata.supports(Feature::Batches);
         // One that arrives later may be about an element that this attempt does not see.
-        let notices: Vec<_> = keys.iter().map(|&key| notice(watched, key)).collect();
-        attempt.note_keys(self.found, request.args());
+        let notices: Vec<_> = keys.iter().map(|&key| self.notice(key)).collect();
+        let began = Timestamp::now();
         attempt.lock(keys.iter().map(|&key| slot_of(request.key(key))).collect()).await?;
         for key in keys.iter().map(|&key| request.key(key)) {
-            attempt.ask(slot_of(key), Verb::Probe { db: self.blocked.db, kind, key })?;
+            let verb = if has_batches {
+                Verb::Count { db, kind, key }
+            } else {
+                Verb::Probe { db, kind, key }
+            };
+            attempt.ask(slot_of(key), verb)?;
         }
-        let states = attempt.replies().await?;
-        for ((&key, state), notice) in keys.iter().zip(states).zip(notices) {
-            match (text(&state).unwrap_or_default(), watched.is_empty()) {
-                (b"other", true) => return Err(Halt::Fail(Error::WRONG_TYPE)),
-                (b"ready", _) | (b"promised", false) => {
-                    let request = request.for_key(key);
-                    let reply = self.commit(attempt, request.args()).await?;
-                    let is_taken = reply.as_ref().is_some_and(|reply| !reply.starts_with(b"-"));
-                    if is_taken && !self.puts_back(request.args()) {
-                        notice.into_iter().for_each(Wakeup::note_used);
-                    }
-                    return Ok(reply.filter(|reply| !is_nothing(reply)));
+        let stocks = Vec::from_iter(attempt.replies().await?.iter().map(|it| Stock::parse(it)));
+        // Clients that have waited get one of the elements that are promised. New ones would overtake others for good.
+        let has_waited = self.is_called && self.takers.iter().any(|it| it.is_checked.get());
+        let available = |(stock, notice): (&Stock, &Option<&Wakeup>)| {
+            stock.elements - stock.promised
+                + stock.promised.min((has_waited || notice.is_some()).into())
+        };
+        let mut left = Vec::from_iter(stocks.iter().zip(&notices).map(available));
+        // BLMOVE reads its element before the commit, so a node would end a batch after each.
+        let moves = self.found.row.keys.positions(request.args()).count() > request.numbers().len();
+        let most = if has_batches && !moves { MEMBERS_MAX } else { 1 };
+        let Some(pops) = self.assign(&stocks, &mut left, most) else {
+            sleep(POLL).await;
+            return Ok(false);
+        };
+        let mut origins = Vec::with_capacity(pops.len());
+        for (position, Pop { taker, key }) in pops.iter().enumerate() {
+            taker.is_assigned.set(true);
+            taker.tried.set(began);
+            attempt.begin_member(position as u16, taker.is_quiet, true);
+            attempt.note_keys(self.found, request.args());
+            let (pop, mode) = (request.for_key(keys[*key]), Mode::new(db, taker.proto));
+            origins.push(submit(attempt, (self.found, pop.args()), mode, When::AtCommit).await?);
+        }
+        let mut is_used = Vec::from_iter(stocks.iter().map(|it| it.elements == 0));
+        let mut has_more = pops.len() == most && left.iter().any(|&count| count > 0);
+        if !pops.is_empty() {
+            attempt.prepare().await?;
+            if !pops.iter().all(|it| it.taker.is_waiting()) {
+                self.release();
+                return Ok(true);
+            }
+            let replies = NodeReplies::new(attempt.commit().await?);
+            for (Pop { taker, key }, origin) in pops.into_iter().zip(origins) {
+                let reply = origin.reply_from(taker.proto, &replies);
+                is_used[key] |= !reply.starts_with(b"-") && !puts_back(self.found, request.args());
+                // An earlier client may have popped several elements.
+                match is_nothing(&reply) {
+                    true => has_more = true,
+                    false => taker.answer(reply),
                 }
-                _ => notice.into_iter().for_each(Wakeup::note_used),
+            }
+            self.release();
+        }
+        notices
+            .into_iter()
+            .zip(is_used)
+            .filter_map(|(it, is_used)| it.filter(|_| is_used))
+            .for_each(Wakeup::note_used);
+        Ok(has_more)
+    }
+
+    /// Gives each client the first key that has an element left, and answers those that get an error. Returns `None` if it is
+    /// not known yet whether a client may still run its request.
+    fn assign(&self, stocks: &[Stock], left: &mut [usize], most: usize) -> Option<Vec<Pop<'_>>> {
+        let (mut pops, mut key) = (Vec::new(), 0);
+        let other = stocks.iter().position(|it| it.is_other);
+        for taker in self.takers.iter().filter(|it| it.is_waiting()) {
+            key += left[key..].iter().take_while(|&&count| count == 0).count();
+            if !taker.is_checked.get() && other.is_some_and(|other| other < key) {
+                taker.answer(encode_error(&Error::WRONG_TYPE));
+            } else if key < left.len() && pops.len() < most {
+                let (server, client) = (self.router.server(), &taker.client);
+                let check = || server.reauthorize(client, self.found.id, self.request.args());
+                match if client.is_waiting() { check()? } else { Ok(()) } {
+                    Ok(()) => {
+                        left[key] -= 1;
+                        pops.push(Pop { taker, key });
+                    }
+                    Err(error) => taker.answer(encode_error(&error)),
+                }
             }
         }
-        Ok(None)
+        Some(pops)
     }
-}
-
-/// Returns the notification about the key with this number, if it has arrived.
-fn notice(watched: &[Option<Wakeup>], key: usize) -> Option<&Wakeup> {
-    watched.get(key)?.as_ref().filter(|one| one.is_ready())
 }

@@ -3,15 +3,14 @@
 use super::nodes::{Fetched, Nodes, unexpected};
 use crate::cluster::slot_of;
 use crate::command::{Across, Found, Group, Scratch, flag, lookup};
-use crate::config::{self, Setting};
+use crate::config::{self, Param, Setting};
 use crate::coordinator::plan::gather::MERGED_HERE_MAX;
-use crate::coordinator::transaction::attempt::{Halt, When};
+use crate::coordinator::transaction::attempt::{Halt, SCRATCH, When};
 use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Proto};
 use crate::stats::now_us;
 use crate::task::spawn_blocking;
 use bytes::{Bytes, BytesMut};
-use std::cell::RefCell;
 
 /// Asks for the parameters of a node that decide on the encoding of a result.
 const ENCODINGS: [&[u8]; 6] = [
@@ -22,11 +21,6 @@ const ENCODINGS: [&[u8]; 6] = [
     b"zset-max-listpack-value",
     b"hll-sparse-max-bytes",
 ];
-
-thread_local! {
-    /// For small jobs. Empty between them.
-    static SCRATCH: RefCell<Scratch> = RefCell::default();
-}
 
 /// Removes the keys of a request.
 fn clear(scratch: &Scratch, args: Args<'_>) {
@@ -61,8 +55,8 @@ struct Job {
     request: (Found, ArgsBuf),
     proto: Proto,
     bulk_max: u64,
-    /// The reply to [`ENCODINGS`], if they matter.
-    encodings: Bytes,
+    /// The parameters of the result's node, if they matter.
+    encodings: Vec<(&'static Param, String)>,
 }
 
 impl Job {
@@ -79,9 +73,8 @@ impl Job {
         // Only the nodes decide what has expired.
         scratch.now = 0;
         scratch.server.config.set_number_of(Setting::ProtoMaxBulkLen, self.bulk_max);
-        let mut words = texts(&self.encodings);
-        while let Some((param, value)) = words.next().and_then(config::find).zip(words.next()) {
-            scratch.server.config.set(param, &String::from_utf8_lossy(value)).ok();
+        for (param, value) in &self.encodings {
+            scratch.server.config.set(param, value).ok();
         }
         let mut replies =
             self.values.iter().map(|value| scratch.execute(0, self.proto, value.args()));
@@ -103,13 +96,23 @@ pub(super) fn texts(reply: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Asks the node of a key for [`ENCODINGS`].
-async fn encodings(nodes: &mut Nodes<'_>, key: &[u8]) -> Result<Bytes, Halt> {
+async fn encodings(
+    nodes: &mut Nodes<'_>,
+    key: &[u8],
+) -> Result<Vec<(&'static Param, String)>, Halt> {
+    if let Some(known) = nodes.attempt.settings_at(nodes.attempt.owner(slot_of(key))?) {
+        return Ok(known);
+    }
     let (request, mut encoded, mode) =
         (ArgsBuf::build(&ENCODINGS), BytesMut::new(), nodes.mode(""));
     request.args().encode_into(&mut encoded);
     let to = (nodes.attempt.owner(slot_of(key))?, lookup(request.args())?);
     nodes.attempt.send_part(to, &encoded, mode, When::Now).await?;
-    Ok(nodes.attempt.replies().await?.pop().unwrap_or_default())
+    let reply = nodes.attempt.replies().await?.pop().unwrap_or_default();
+    let mut words = texts(&reply);
+    let next =
+        || Some((config::find(words.next()?)?, String::from_utf8_lossy(words.next()?).into()));
+    Ok(std::iter::from_fn(next).collect())
 }
 
 /// Executes a command on a store that the commands in `values` have filled, and stores its result at the node.
@@ -123,7 +126,7 @@ pub(super) async fn execute(
         Some(key) if !matches!(found.row.group, Group::Bitmap | Group::Generic) => {
             encodings(nodes, key).await?
         }
-        _ => Bytes::new(),
+        _ => Vec::new(),
     };
     let (proto, bulk_max) = (nodes.proto, nodes.setting(Setting::ProtoMaxBulkLen));
     let job = Job { values, request: (found, args.to_owned()), proto, bulk_max, encodings };

@@ -35,8 +35,7 @@ impl Attempt {
             Some(tracker) => tracker.client(),
             None => link.client_id.get().ok_or(Halt::Unlinked(node))?.unsigned_abs(),
         };
-        let one = self.participants.iter().find(|one| one.line.party.node == node);
-        one.ok_or(Halt::Again)?.line.send(&self.inbox, Verb::Track { client, key }, b"", false);
+        self.participant(node)?.line.send(&self.inbox, Verb::Track { client, key }, b"", false);
         Ok(())
     }
 

@@ -2,12 +2,22 @@
 //! waiter of a queue, it leaves nothing for the others.
 
 use super::{Need, Notice, Waiter};
+use crate::stats::now_us;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
 /// The lowest [`Position::order`] of a client that has not had a turn.
 const NEWCOMER: u64 = 1 << 63;
+
+/// Where a waiter goes in its queue.
+#[derive(Clone, Copy)]
+pub(super) enum Turn {
+    /// Behind all that have waited for longer than this.
+    After { age_us: u64 },
+    /// Before those that have had no turn: the notice with this number is requested again.
+    Again { number: u64 },
+}
 
 /// What the waiters of a queue wait for, and where.
 #[derive(PartialEq, Eq, Debug)]
@@ -23,7 +33,7 @@ struct Interest {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Position {
     interest: Arc<Interest>,
-    /// [`NEWCOMER`] plus the number of its arrival. It is lower for a notice that is requested again: its client has had
+    /// [`NEWCOMER`] plus the time of its arrival. It is lower for a notice that is requested again: its client has had
     /// its turn, but somebody else has taken the element, so it goes before those that have not.
     order: u64,
 }
@@ -87,6 +97,7 @@ impl Key {
 /// The queues of all keys.
 #[derive(Default)]
 pub(super) struct Queues {
+    /// The time of the last arrival, in microseconds. No two arrivals have the same time.
     arrivals: u64,
     pub(super) by_key: HashMap<Vec<u8>, Key>,
     /// All waiters, by the number of their queue and their order. A map for each queue would take 0.5 KB for its first
@@ -99,18 +110,20 @@ pub(super) struct Queues {
 }
 
 impl Queues {
-    /// Adds a waiter behind the others. With the number of an `earlier` notice, it goes before those that have had no turn.
     pub(super) fn add(
         &mut self,
         (key, db, need): (&[u8], u8, Need),
         waiter: Waiter,
-        earlier: Option<u64>,
+        turn: Turn,
     ) -> Position {
-        self.arrivals += 1;
+        self.arrivals = (self.arrivals + 1).max(now_us());
         let arrival = self.arrivals;
         // Several coordinators may use the same number, so the arrival is part of this order, too.
         let by_number = |number: u64| (number << 32 | u64::from(arrival as u32)) % NEWCOMER;
-        let order = earlier.map_or(NEWCOMER + arrival, by_number);
+        let mut order = match turn {
+            Turn::After { age_us } => NEWCOMER + arrival.saturating_sub(age_us),
+            Turn::Again { number } => by_number(number),
+        };
         let new = || Key { queues: VecDeque::with_capacity(1), is_offered: false };
         let of_key = self.by_key.entry(key.to_vec()).or_insert_with(new);
         let at = of_key.find(db, &need).unwrap_or_else(|at| {
@@ -120,6 +133,9 @@ impl Queues {
         });
         let queue = &mut of_key.queues[at];
         queue.len += 1;
+        while self.waiters.contains_key(&(queue.interest.queue, order)) {
+            order += 1;
+        }
         let position = Position { interest: queue.interest.clone(), order };
         if let Waiter::Notice(notice) = &waiter {
             self.notices.insert((notice.client.id, notice.number), position.clone());

@@ -18,6 +18,12 @@ pub(crate) struct InFlight {
     pub(crate) only_reads: bool,
     /// No local node may execute the current request directly.
     pub(crate) needs_links: bool,
+    /// They are in the worker's queue of transactions, so later requests must join them or wait.
+    pub(crate) are_queued: bool,
+    /// The current request has waited, as the links could not keep its order. In a batch, the next ones will not.
+    pub(crate) prefers_batch: bool,
+    /// So many have taken links of a higher class than they need.
+    pub(crate) raised: u16,
 }
 
 /// On a node: the state of a connection's last script.

@@ -65,6 +65,7 @@ fn decode_step(bytes: &[u8], lookup: Lookup, work: &mut Work) -> Option<()> {
         events: String::from_utf8_lossy(events).into_owned(),
         writer: 0,
         writes_before: 0,
+        member: 0,
         is_queued: is_queued != 0,
         reply: (!reply.is_empty()).then(|| BytesMut::from(reply).into()),
     });

@@ -3,6 +3,7 @@
 
 use crate::cluster::Epoch;
 use crate::collections::Kind;
+use crate::config::Setting;
 use crate::resp::{Args, Error, Proto, parse_int, put_bulk, put_header};
 use crate::store::DATABASES_MAX;
 use bytes::BytesMut;
@@ -27,6 +28,28 @@ pub(crate) enum Locking {
     More,
 }
 
+/// When a node sends the reply to a command of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Replying {
+    /// `RUN`: at once, in an array.
+    Now,
+    /// `QUEUE`: within the reply to the commit.
+    AtCommit,
+    /// `APPLY`: never, since the coordinator has computed the reply from its copies. Needs feature level 4.
+    Never,
+}
+
+/// The parameters in the reply to [`Verb::Clock`]. They decide how a node encodes values, and how long those may be.
+pub(crate) const VALUE_SETTINGS: [Setting; 7] = [
+    Setting::HashMaxListpackEntries,
+    Setting::HashMaxListpackValue,
+    Setting::SetMaxIntsetEntries,
+    Setting::ZsetMaxListpackEntries,
+    Setting::ZsetMaxListpackValue,
+    Setting::HllSparseMaxBytes,
+    Setting::ProtoMaxBulkLen,
+];
+
 /// A verb with its arguments. A command follows `Add` and `Block`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Verb<'a> {
@@ -34,8 +57,8 @@ pub(crate) enum Verb<'a> {
     Open,
     /// Locks encoded [`Slots`](super::Slots).
     Lock { how: Locking, epoch: Epoch, slots: &'a [u8] },
-    /// `QUEUE` adds a command. `RUN` also replies with its result at once, in an array.
-    Add { is_queued: bool, mode: ClientMode, events: &'a [u8] },
+    /// Adds a command. `member` is the position of its request in a batch; all but 0 need feature level 4.
+    Add { replying: Replying, mode: ClientMode, member: u16, events: &'a [u8] },
     /// Attributes the following writes to a tracking link, and a read of the key.
     Track { client: u64, key: Option<&'a [u8]> },
     /// Sets the time of all commands, before the first is executed.
@@ -65,6 +88,14 @@ pub(crate) enum Verb<'a> {
     Confirm { number: u64 },
     /// Closes the connection with the id. The reply has its records, or is 0 if the id is unknown.
     Report,
+    /// Asks for the Unix time of the commands, which is fixed from then on, and for [`VALUE_SETTINGS`]. This and the
+    /// following verbs need feature level 4.
+    Clock,
+    /// Moves that time forward, before any write is drafted.
+    Advance { ms: u64 },
+    /// Asks for the number of elements in a locked key, or -1 for another type, and how many of those are promised to
+    /// notified clients.
+    Count { db: u8, kind: Kind, key: &'a [u8] },
 }
 
 pub(crate) fn number(word: &[u8]) -> Result<u64, Error> {
@@ -107,8 +138,16 @@ impl<'a> Verb<'a> {
                 };
                 put(&[name.as_bytes(), one.format(epoch).as_bytes(), slots]);
             }
-            Verb::Add { is_queued: true, mode, events } => put(&[b"QUEUE", &mode.encode(), events]),
-            Verb::Add { mode, events, .. } => put(&[b"RUN", &mode.encode(), events]),
+            Verb::Add { replying, mode, member, events } => {
+                let name = match replying {
+                    Replying::Now => "RUN",
+                    Replying::AtCommit => "QUEUE",
+                    Replying::Never => "APPLY",
+                };
+                let ([db, proto, is_quiet], [low, high]) = (mode.encode(), member.to_le_bytes());
+                let mode = [db, proto, is_quiet, low, high];
+                put(&[name.as_bytes(), &mode[..if member == 0 { 3 } else { 5 }], events]);
+            }
             Verb::Track { client, key: None } => put(&[b"TRACK", one.format(client).as_bytes()]),
             Verb::Track { client, key: Some(key) } => {
                 put(&[b"TRACK", one.format(client).as_bytes(), key])
@@ -139,6 +178,9 @@ impl<'a> Verb<'a> {
             Verb::Register => put(&[b"REGISTER"]),
             Verb::Confirm { number } => put(&[b"CONFIRM", one.format(number).as_bytes()]),
             Verb::Report => put(&[b"REPORT"]),
+            Verb::Clock => put(&[b"CLOCK"]),
+            Verb::Advance { ms } => put(&[b"ADVANCE", one.format(ms).as_bytes()]),
+            Verb::Count { db, kind, key } => put(&[b"COUNT", &[db], kind.name().as_bytes(), key]),
         }
     }
 
@@ -147,9 +189,18 @@ impl<'a> Verb<'a> {
         let lock =
             |how| Ok::<_, Error>(Verb::Lock { how, epoch: number(args.at(1))?, slots: args.at(2) });
         let verb = match (args.at(0), args.len()) {
-            (name @ (b"QUEUE" | b"RUN"), 4..) => {
-                let (is_queued, mode) = (name == b"QUEUE", ClientMode::parse(args.at(1))?);
-                return Ok((Verb::Add { is_queued, mode, events: args.at(2) }, 3));
+            (name @ (b"QUEUE" | b"RUN" | b"APPLY"), 4..) => {
+                let replying = match name {
+                    b"RUN" => Replying::Now,
+                    b"QUEUE" => Replying::AtCommit,
+                    _ => Replying::Never,
+                };
+                let (mode, member) = match *args.at(1) {
+                    [_, _, _, low, high] => (&args.at(1)[..3], u16::from_le_bytes([low, high])),
+                    _ => (args.at(1), 0),
+                };
+                let (mode, events) = (ClientMode::parse(mode)?, args.at(2));
+                return Ok((Verb::Add { replying, mode, member, events }, 3));
             }
             (b"BLOCK", 3..) => return Ok((Verb::Block(ClientMode::parse(args.at(1))?), 2)),
             (b"OPEN", 1) => Verb::Open,
@@ -168,12 +219,16 @@ impl<'a> Verb<'a> {
             (b"COMMIT", 2) => Verb::Commit { bytes_max: number(args.at(1))? },
             (b"END", 1) => Verb::End,
             (b"SEAL", 1) => Verb::Seal,
-            (b"PROBE", 4) => {
+            (name @ (b"PROBE" | b"COUNT"), 4) => {
                 let kind = [Kind::List, Kind::Zset]
                     .into_iter()
                     .find(|it| args.at(2) == it.name().as_bytes());
                 let (&[db], Some(kind)) = (args.at(1), kind) else { return Err(Error::SYNTAX) };
-                Verb::Probe { db: database(db)?, kind, key: args.at(3) }
+                let (db, key) = (database(db)?, args.at(3));
+                match name {
+                    b"PROBE" => Verb::Probe { db, kind, key },
+                    _ => Verb::Count { db, kind, key },
+                }
             }
             (b"CANCEL", 1) => Verb::Cancel,
             (b"FORGET", 1) => Verb::Forget,
@@ -181,10 +236,21 @@ impl<'a> Verb<'a> {
             (b"REGISTER", 1) => Verb::Register,
             (b"CONFIRM", 2) => Verb::Confirm { number: number(args.at(1))? },
             (b"REPORT", 1) => Verb::Report,
+            (b"CLOCK", 1) => Verb::Clock,
+            (b"ADVANCE", 2) => Verb::Advance { ms: number(args.at(1))? },
             _ => return Err(Error::SYNTAX),
         };
         Ok((verb, args.len()))
     }
+}
+
+/// Returns whether the reply to a verb need not wait for the node's standby or log. What a transaction reads counts
+/// only with its commit, and a failover aborts every branch that is not prepared.
+pub(crate) fn reveals_nothing(name: &[u8]) -> bool {
+    let of_links = matches!(name, b"REGISTER" | b"CONFIRM");
+    let of_locks = matches!(name, b"BEGIN" | b"AWAIT" | b"LOCK" | b"END");
+    let of_commands = matches!(name, b"QUEUE" | b"RUN" | b"APPLY" | b"TRACK");
+    of_links || of_locks || of_commands || matches!(name, b"TIME" | b"CLOCK" | b"ADVANCE")
 }
 
 #[cfg(test)]
@@ -196,14 +262,19 @@ mod tests {
     #[test]
     fn verbs_keep_their_spelling() {
         let mode = ClientMode { db: 5, proto: Proto::Resp3, is_quiet: true };
+        let add = |replying, member, events| Verb::Add { replying, mode, member, events };
         let lock = |how| Verb::Lock { how, epoch: 7, slots: b"s" };
         for (verb, line) in [
             (Verb::Open, "OPEN"),
             (lock(Locking::Begin), "BEGIN 7 s"),
             (lock(Locking::Await), "AWAIT 7 s"),
             (lock(Locking::More), "LOCK 7 s"),
-            (Verb::Add { is_queued: true, mode, events: b"e" }, "QUEUE \x05\x03\x01 e GET k"),
-            (Verb::Add { is_queued: false, mode, events: b"" }, "RUN \x05\x03\x01  GET k"),
+            (add(Replying::AtCommit, 0, b"e"), "QUEUE \x05\x03\x01 e GET k"),
+            (add(Replying::Now, 0, b""), "RUN \x05\x03\x01  GET k"),
+            (add(Replying::Never, 258, b""), "APPLY \x05\x03\x01\x02\x01  GET k"),
+            (Verb::Clock, "CLOCK"),
+            (Verb::Advance { ms: 2 }, "ADVANCE 2"),
+            (Verb::Count { db: 5, kind: Kind::List, key: b"k" }, "COUNT \x05 list k"),
             (Verb::Track { client: 4, key: None }, "TRACK 4"),
             (Verb::Track { client: 4, key: Some(b"k") }, "TRACK 4 k"),
             (Verb::Time { unix_ms: 9, elapsed_ms: 2 }, "TIME 9 2"),

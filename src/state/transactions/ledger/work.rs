@@ -18,6 +18,8 @@ pub(crate) struct Step {
     pub(crate) writer: u64,
     /// The number of writes that the branch had got before it.
     pub(crate) writes_before: usize,
+    /// The position of its request in a batch.
+    pub(crate) member: u16,
     /// Its reply is a part of that to the commit.
     pub(crate) is_queued: bool,
     /// Its reply, if it was drafted.
@@ -47,6 +49,10 @@ pub(crate) struct Work {
     pub(crate) steps: Vec<Step>,
     /// Its coordinator may ask a standby for the reply to the commit.
     pub(crate) keeps_outcome: bool,
+    /// Its coordinator has read keys, and relies on their values until the commit.
+    pub(crate) is_read: bool,
+    /// The most bytes that the replies to the members of a batch can take, apart from those to the first one.
+    pub(crate) reply_bytes: usize,
     /// The number of steps that the layers reflect.
     pub(crate) drafted: usize,
     pub(crate) layers: BTreeMap<u8, Layer>,

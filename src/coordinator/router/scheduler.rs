@@ -1,0 +1,372 @@
+//! The queue of a worker's transactions across nodes, which forms batches of those that would wait for each other.
+//!
+//! A transaction holds its locks for several round trips. If transactions on a popular key ran one by one, the network
+//! would allow only a few hundred a second, and a pipeline would pay those round trips for each. So the requests that
+//! share a slot or a connection run as one transaction (`coordinator/transaction/batch.rs`), as in a group commit:
+//!
+//! 1. A request waits here while a batch of its connection runs, or while a batch that is not committing yet has one of
+//!    its slots. There is no timer: all other requests start when the input that has arrived is queued.
+//! 2. A request that waits for a slot keeps later ones from its slots, so that it cannot starve.
+//! 3. A connection's requests stay in order, since they are in one batch or wait for each other.
+//!
+//! The locks at the nodes make batches correct. This queue only spares them conflicts within a worker.
+
+use crate::cluster::{NodeId, slot_of};
+use crate::command::{Found, queued};
+use crate::coordinator::plan::gather::Caller;
+use crate::resp::{Args, ArgsBuf};
+use crate::script::Digest;
+use crate::server::{Client, Queue, Server, sleep};
+use crate::slot::SLOTS;
+use std::cell::{Cell, RefCell};
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The most members of a batch, their commands, and the bytes of those. The first member may exceed that alone.
+pub(crate) const MEMBERS_MAX: usize = 1024;
+const COMMANDS_MAX: usize = 8192;
+const BYTES_MAX: usize = 4 << 20;
+/// Interval at which a client that does not read its replies is checked.
+const UNREAD_CHECK: Duration = Duration::from_millis(2);
+
+pub(crate) enum Work {
+    Request(Found, ArgsBuf),
+    Exec(Queue),
+}
+
+/// Why a request is in the queue. Only a `Transaction` draws in the requests of other connections, and a `Guest` draws
+/// in none. Otherwise the queue would never empty, and requests that need no transaction would stay slow.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Role {
+    /// It needs several nodes, or the links cannot keep its order.
+    Transaction,
+    /// It is an EXEC or script for one node, which would wait there for the locks of this queue.
+    Contender,
+    /// It follows one of these on its connection.
+    Guest,
+}
+
+/// A request in the queue, or in a batch.
+pub(crate) struct Member {
+    pub(crate) work: Work,
+    pub(crate) role: Role,
+    pub(crate) db: u8,
+    pub(crate) client: Arc<Client>,
+    pub(crate) caller: Caller,
+    /// Those of its declared keys, sorted.
+    pub(crate) slots: Vec<u16>,
+    /// Its script, if it is one.
+    pub(crate) digest: Option<Digest>,
+    /// The most members that its batch may have.
+    pub(crate) company_max: usize,
+    /// An earlier request of its connection has waited for a table in vain, so this one does not wait again.
+    pub(crate) is_overdue: bool,
+}
+
+impl Work {
+    pub(crate) fn requests(&self) -> impl Iterator<Item = (Found, Args<'_>)> {
+        let (request, queue) = match self {
+            Work::Request(found, args) => (Some((*found, args.args())), None),
+            Work::Exec(queue) => (None, Some(queue)),
+        };
+        request.into_iter().chain(queue.into_iter().flat_map(queued))
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Work::Request(_, args) => args.memory(),
+            Work::Exec(queue) => queue.bytes,
+        }
+    }
+
+    fn commands(&self) -> usize {
+        match self {
+            Work::Request(..) => 1,
+            Work::Exec(queue) => queue.commands.len(),
+        }
+    }
+}
+
+impl Member {
+    pub(crate) fn requests(&self) -> impl Iterator<Item = (Found, Args<'_>)> {
+        self.work.requests()
+    }
+
+    /// Counts a wait for the first of its keys whose slot meets a condition.
+    pub(crate) fn note_wait(&self, server: &Server, is_awaited: impl Fn(u16) -> bool) {
+        let mut keys = self
+            .requests()
+            .flat_map(|(found, args)| found.row.keys.positions(args).map(move |at| args.at(at)));
+        let key = keys.find(|key| is_awaited(slot_of(key)));
+        key.into_iter().for_each(|key| server.transactions.note_wait(key));
+    }
+}
+
+/// The members of one transaction.
+#[derive(Default)]
+pub(crate) struct Batch {
+    pub(crate) members: Vec<Member>,
+    /// The slots for which other requests wait in the queue.
+    claimed: Vec<u16>,
+    commands: usize,
+    bytes: usize,
+    company_max: usize,
+    /// A member did not fit, so no later one may join.
+    is_full: bool,
+}
+
+impl Batch {
+    fn has_room_for(&self, member: &Member) -> bool {
+        self.members.is_empty()
+            || !self.is_full
+                && self.members.len() < self.company_max.min(member.company_max)
+                && self.commands + member.work.commands() <= COMMANDS_MAX
+                && self.bytes + member.work.bytes() <= BYTES_MAX
+    }
+
+    fn add(&mut self, member: Member) {
+        let earlier = if self.members.is_empty() { MEMBERS_MAX } else { self.company_max };
+        self.company_max = earlier.min(member.company_max);
+        self.commands += member.work.commands();
+        self.bytes += member.work.bytes();
+        self.claimed.extend(&member.slots);
+        self.members.push(member);
+    }
+}
+
+/// The unanswered members of a connection.
+#[derive(Default)]
+struct Connection {
+    members: usize,
+    /// Those that are no guests, and those that are in a batch.
+    hosts: usize,
+    running: usize,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Slot {
+    /// The number of unanswered members of the role `Transaction` with this slot.
+    wanted: u32,
+    is_claimed: bool,
+    /// The last pass over the queue that met this slot, and the first member with it then. `None` if that has to wait.
+    pass: u64,
+    first: Option<u32>,
+}
+
+#[derive(Default)]
+struct State {
+    waiting: VecDeque<Member>,
+    connections: HashMap<u64, Connection>,
+    /// Empty until the first member arrives.
+    slots: Vec<Slot>,
+    passes: u64,
+    /// A member waits until its client has read its replies.
+    has_unread: bool,
+}
+
+/// Sets of the positions of members, each named by its lowest position.
+struct Sets(Vec<usize>);
+
+impl Sets {
+    fn root(&mut self, mut at: usize) -> usize {
+        while self.0[at] != at {
+            self.0[at] = self.0[self.0[at]];
+            at = self.0[at];
+        }
+        at
+    }
+
+    fn unite(&mut self, one: usize, other: usize) {
+        let (one, other) = (self.root(one), self.root(other));
+        self.0[one.max(other)] = one.min(other);
+    }
+}
+
+impl State {
+    /// Returns for each waiting member the position of the first one of its batch, or `None` if it has to wait.
+    fn group(&mut self) -> Vec<Option<usize>> {
+        self.passes += 1;
+        let (pass, mut sets) = (self.passes, Sets((0..self.waiting.len()).collect()));
+        let (mut first_of_client, mut may_start) = (HashMap::new(), Vec::new());
+        for (at, member) in self.waiting.iter().enumerate() {
+            let first = first_of_client.entry(member.client.id).or_insert_with(|| {
+                let is_running =
+                    self.connections.get(&member.client.id).is_some_and(|it| it.running > 0);
+                let has_unread = !is_running && member.caller.has_unread_replies();
+                self.has_unread |= has_unread;
+                (!is_running && !has_unread).then_some(at)
+            });
+            let Some(earlier) = *first else {
+                may_start.push(false);
+                continue;
+            };
+            let is_taken =
+                |slot: &Slot| slot.is_claimed || slot.pass == pass && slot.first.is_none();
+            let waits = member.slots.iter().any(|&slot| is_taken(&self.slots[usize::from(slot)]));
+            may_start.push(!waits);
+            match waits {
+                true => *first = None,
+                false => sets.unite(at, earlier),
+            }
+            for &slot in &member.slots {
+                let slot = &mut self.slots[usize::from(slot)];
+                match slot.first.filter(|_| slot.pass == pass && !waits) {
+                    Some(other) => sets.unite(at, other as usize),
+                    None => (slot.pass, slot.first) = (pass, (!waits).then_some(at as u32)),
+                }
+            }
+        }
+        may_start.into_iter().enumerate().map(|(at, may)| may.then(|| sets.root(at))).collect()
+    }
+
+    fn set_claims(&mut self, slots: &[u16], is_claimed: bool) {
+        slots.iter().for_each(|&slot| self.slots[usize::from(slot)].is_claimed = is_claimed);
+    }
+
+    fn connection(&mut self, member: &Member) -> &mut Connection {
+        self.connections.entry(member.client.id).or_default()
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Scheduler {
+    state: RefCell<State>,
+    changed: Notify,
+    /// The node at which the last batch had to wait for other workers. The next one waits there first, without locks.
+    pub(crate) contested: Cell<Option<NodeId>>,
+}
+
+impl Scheduler {
+    /// Returns whether no request is queued or in a batch.
+    #[inline]
+    pub(crate) fn is_idle(&self) -> bool {
+        self.state.borrow().connections.is_empty()
+    }
+
+    /// Returns whether a transaction here has one of these slots.
+    pub(crate) fn wants_any(&self, mut slots: impl Iterator<Item = u16>) -> bool {
+        let state = self.state.borrow();
+        slots.any(|slot| state.slots.get(usize::from(slot)).is_some_and(|it| it.wanted > 0))
+    }
+
+    /// Returns whether guests may follow the requests of a client.
+    pub(crate) fn has_host(&self, client: u64) -> bool {
+        self.state.borrow().connections.get(&client).is_some_and(|it| it.hosts > 0)
+    }
+
+    pub(crate) fn push(&self, member: Member, server: &Server) {
+        let state = &mut *self.state.borrow_mut();
+        state.slots.resize(SLOTS, Slot::default());
+        let connection = state.connection(&member);
+        connection.members += 1;
+        connection.hosts += usize::from(member.role != Role::Guest);
+        let is_first = connection.members == 1;
+        let is_claimed = |slot: u16| state.slots[usize::from(slot)].is_claimed;
+        if !is_first {
+            // Its connection's first member starts a batch, or will when it has stopped waiting.
+        } else if member.slots.iter().any(|&slot| is_claimed(slot)) {
+            member.note_wait(server, is_claimed);
+        } else {
+            self.changed.notify_one();
+        }
+        for &slot in member.slots.iter().filter(|_| member.role == Role::Transaction) {
+            state.slots[usize::from(slot)].wanted += 1;
+        }
+        state.waiting.push_back(member);
+    }
+
+    /// Waits until further members may be able to start.
+    pub(crate) async fn due(&self) {
+        let has_unread = std::mem::take(&mut self.state.borrow_mut().has_unread);
+        tokio::select! {
+            biased;
+            () = self.changed.notified() => {}
+            () = async { Box::pin(sleep(UNREAD_CHECK)).await }, if has_unread => {}
+        }
+    }
+
+    /// Takes the members that may start now, in the order of their batches' first members.
+    pub(crate) fn take_batches(&self) -> Vec<Batch> {
+        let state = &mut *self.state.borrow_mut();
+        let (groups, mut batches, mut places) = (state.group(), Vec::new(), HashMap::new());
+        if groups.iter().all(Option::is_none) {
+            return batches;
+        }
+        for (member, group) in std::mem::take(&mut state.waiting).into_iter().zip(groups) {
+            let batch = group.map(|group| {
+                *places.entry(group).or_insert_with(|| {
+                    batches.push(Batch::default());
+                    batches.len() - 1
+                })
+            });
+            match batch.map(|at| &mut batches[at]) {
+                Some(batch) if batch.has_room_for(&member) => {
+                    state.connection(&member).running += 1;
+                    batch.add(member);
+                }
+                batch => {
+                    batch.into_iter().for_each(|batch| batch.is_full = true);
+                    state.waiting.push_back(member);
+                }
+            }
+        }
+        batches.iter().for_each(|batch| state.set_claims(&batch.claimed, true));
+        batches
+    }
+
+    /// Lets the requests start that wait for the slots of a batch.
+    pub(crate) fn release_slots(&self, batch: &mut Batch) {
+        let state = &mut *self.state.borrow_mut();
+        state.set_claims(&std::mem::take(&mut batch.claimed), false);
+        if !state.waiting.is_empty() {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Returns the members of a batch from a position on to the front of the queue. Their next batches will have at most
+    /// `company_max` members.
+    pub(crate) fn put_back(&self, batch: &mut Batch, position: usize, company_max: usize) {
+        let state = &mut *self.state.borrow_mut();
+        for mut member in batch.members.drain(position..).rev() {
+            state.connection(&member).running -= 1;
+            member.company_max = member.company_max.min(company_max.max(1));
+            state.waiting.push_front(member);
+        }
+    }
+
+    /// Forms a batch anew, with the members that have come since. Returns other batches that may start now.
+    pub(crate) fn enlarge(&self, batch: &mut Batch) -> Vec<Batch> {
+        // Without its claims, or with unread replies, its first member might have to wait.
+        let has_unread = batch.members.iter().any(|it| it.caller.has_unread_replies());
+        if batch.claimed.is_empty() || has_unread || self.state.borrow().waiting.is_empty() {
+            return Vec::new();
+        }
+        self.put_back(batch, 0, MEMBERS_MAX);
+        self.release_slots(batch);
+        let mut batches = self.take_batches();
+        *batch = batches.remove(0);
+        batches
+    }
+
+    /// Records that a member of a batch is answered. `is_overdue`: it has waited for a table in vain.
+    pub(crate) fn finish(&self, member: &Member, is_overdue: bool) {
+        let (state, client) = (&mut *self.state.borrow_mut(), member.client.id);
+        for &slot in member.slots.iter().filter(|_| member.role == Role::Transaction) {
+            state.slots[usize::from(slot)].wanted -= 1;
+        }
+        let connection = state.connection(member);
+        (connection.members, connection.running) = (connection.members - 1, connection.running - 1);
+        connection.hosts -= usize::from(member.role != Role::Guest);
+        if connection.members == 0 {
+            state.connections.remove(&client);
+        } else if connection.running == 0 {
+            self.changed.notify_one();
+        }
+        if is_overdue {
+            let later = state.waiting.iter_mut().filter(|it| it.client.id == client);
+            later.for_each(|it| it.is_overdue = true);
+        }
+    }
+}
