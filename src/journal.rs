@@ -17,7 +17,7 @@ mod rounds;
 pub(crate) use reader::{Backlog, Overflow, Reader};
 pub(crate) use receiver::{Applied, Receiver, shifted};
 pub(crate) use record::{Damaged, Edit, Key, Metadata, Record, Records};
-pub(crate) use rounds::Rounds;
+pub(crate) use rounds::{ROUNDS_IN_FLIGHT_MAX, Rounds};
 
 /// The version of the records. It rises if they change, and if a command in them is new or gets another effect.
 pub(crate) const VERSION: u16 = 1;

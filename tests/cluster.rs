@@ -1,6 +1,6 @@
 //! Clusters of real processes that join, leave, crash, freeze and are disconnected, and what clients see meanwhile.
 
-mod atomic;
+pub mod atomic;
 mod caches;
 mod channels;
 mod clients;

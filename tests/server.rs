@@ -15,6 +15,7 @@ mod image;
 mod lifecycle;
 mod machines;
 mod outages;
+mod pipelines;
 mod prometheus;
 mod recipe;
 mod refusals;

@@ -36,12 +36,14 @@ def visit(namespace: int | None) -> Iterator[None]:
 class Machines:
     """The machines and their processes, which end with `stack`."""
 
+    hosts: tuple[str, ...] = HOSTS
+
     def __init__(self, stack: contextlib.ExitStack, folder: Path) -> None:
         self.stack, self.folder = stack, folder
         self.namespaces: list[int] = []
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.commands: dict[str, tuple[int, list[str]]] = {}
-        for _ in HOSTS:
+        for _ in self.hosts:
             with visit(None):
                 self.namespaces.append(stack.enter_context(OWN.open()).fileno())
         self.wire()

@@ -10,7 +10,7 @@ import socket
 import struct
 import time
 
-from harness.machines import HOSTS, Machines
+from harness.machines import Machines
 
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 DESTINATION = slice(16, 20)  # In the header of IPv4.
@@ -22,7 +22,7 @@ class DistantMachines(Machines):
     def wire(self) -> None:
         """Connects each machine to the relay."""
         devices = {}
-        for at, host in enumerate(HOSTS):
+        for at, host in enumerate(self.hosts):
             with self.on(at):
                 device = os.open("/dev/net/tun", os.O_RDWR)
                 self.stack.callback(os.close, device)

@@ -24,7 +24,8 @@ from suites.standbys import ask, connect, until
 
 REDIS_PORT, KEYS, VALUE = 7000, 1000, b"x" * 64
 CONNECTIONS, READS_A_SECOND, SLOW_MS = 50, 200, 50
-SIDES = {mixes.SHAPES["three"]: rolling.ADDRESSES[0], mixes.WAITING: f"{HOSTS[1]}:{REDIS_PORT}"}
+PRIMARY, REPLICA = (f"{host}:{REDIS_PORT}" for host in HOSTS[1:])
+SIDES = {mixes.SHAPES["three"]: rolling.ADDRESSES[0], mixes.WAITING: PRIMARY}
 
 
 @dataclass(frozen=True)
@@ -111,13 +112,18 @@ async def turn(machines: DistantMachines, side: str, case: Case, seconds: float,
     waits.writes += writes
 
 
+def start_both(larder: Path, machines: DistantMachines, *flags: str) -> None:
+    """Starts three servers, and Redis with a replica. All get the flags."""
+    redis = [tool("redis-server"), "--port", REDIS_PORT, "--protected-mode", "no", "--save", "", "--repl-diskless-sync-delay", 0]
+    machines.start(1, REDIS_PORT, *redis, *flags)
+    machines.start(2, REDIS_PORT, *redis, *flags, "--replicaof", HOSTS[1], REDIS_PORT)
+    rolling.start(larder, machines, "--maxmemory", "100mb", "--save", "", *flags)
+    until("the replica", lambda: "state=online" in ask(PRIMARY, "INFO replication"))
+
+
 def start(larder: Path, machines: DistantMachines) -> None:
     """Starts and fills both sides."""
-    redis = [tool("redis-server"), "--port", REDIS_PORT, "--protected-mode", "no", "--save", "", "--repl-diskless-sync-delay", 0]
-    machines.start(1, REDIS_PORT, *redis)
-    machines.start(2, REDIS_PORT, *redis, "--replicaof", HOSTS[1], REDIS_PORT)
-    rolling.start(larder, machines, "--maxmemory", "100mb", "--save", "")
-    until("the replica", lambda: "state=online" in ask(SIDES[mixes.WAITING], "INFO replication"))
+    start_both(larder, machines)
     for address in SIDES.values():
         with connect(address, SOCKET_SECONDS) as sock:
             exchange(sock, b"".join(request("SET", f"read:{key}", VALUE) for key in range(KEYS)), b"+OK\r\n" * KEYS)

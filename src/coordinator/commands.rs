@@ -466,7 +466,7 @@ impl Service for Coordinator {
             // Scripts keep their order themselves.
             if found.row.run.runs.is_none() {
                 if Self::prefers_batch(call) && self.may_queue(call, found, args) {
-                    return self.queue_request(call, (found, args), Role::Transaction, None);
+                    return self.queue_request(call, (found, args), Role::Transaction);
                 }
                 if !self.keeps_order(call, std::iter::once((found, args))) {
                     return Outcome::Wait;

@@ -542,6 +542,7 @@ fn larder_section(server: &Server, out: &mut String) -> Written {
         writeln!(out, "transactions_committed:{}\r", transactions.committed.load(Relaxed))?;
         writeln!(out, "transactions_failed:{}\r", transactions.failed.load(Relaxed))?;
         writeln!(out, "transaction_conflicts:{}\r", transactions.conflicts.load(Relaxed))?;
+        writeln!(out, "transaction_round_trips:{}\r", transactions.round_trips.load(Relaxed))?;
         writeln!(out, "transaction_batches:{}\r", transactions.batches.load(Relaxed))?;
         writeln!(out, "transaction_batched_requests:{}\r", transactions.batched.load(Relaxed))?;
         writeln!(out, "pipeline_waits:{}\r", transactions.pipeline_waits.load(Relaxed))?;

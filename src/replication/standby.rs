@@ -1,13 +1,14 @@
 //! Sends the journal of the whole store to this node's standby, on a thread of its own.
 //!
-//! One round is in flight at a time, so rounds grow with the load, and their cost is shared by more writes. When the
-//! walk has ended, output begins to wait for the standby. The next round has all that was answered without waiting:
-//! with it, the standby is in sync. There is no walk if the standby has kept its keys: as the former owner after a
-//! switchover, or after it was dropped.
+//! Few rounds are in flight at a time (`replication/standby/window.rs`), so rounds grow with the load, and their cost is
+//! shared by more writes. When the walk has ended, output begins to wait for the standby. The next round has all that was
+//! answered without waiting: with it, the standby is in sync. There is no walk if the standby has kept its keys: as the
+//! former owner after a switchover, or after it was dropped.
 
 mod backlog;
 mod frames;
 mod line;
+mod window;
 
 pub(crate) use backlog::Retained;
 
@@ -20,7 +21,7 @@ use crate::state::durability::replication::{Keeper, Kind, Outflow, Phase, Verdic
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
 use anyhow::{Result, bail};
-use backlog::{Backlog, Claim};
+use backlog::{Backlog, Claim, Receipt};
 use line::{Line, Offer, Start};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -211,7 +212,9 @@ impl Task {
         let (node, replication) = (&self.node, &self.node.replication);
         let offer = Offer {
             reverses: reversal.as_ref().map(|reversal| reversal.stream),
-            continues: kept.as_ref().and_then(|it| Some((it.confirmed.first_stream, it.reach()?))),
+            continues: kept
+                .as_ref()
+                .and_then(|it| Some((it.in_flight.confirmed.first_stream, it.reach()?))),
         };
         let (ref mut line, start) = Line::open(node, &self.outflow, &self.to, offer).await?;
         let backlog = match (start, kept.take(), reversal) {
@@ -246,8 +249,8 @@ impl Task {
         replication.enter(self.outflow.number, Phase::InSync);
         (self.report)(Report::InSync);
         loop {
-            line.rest().await;
-            self.send_round(backlog, line, frame::COMPLETE).await?;
+            line.rest(&mut backlog.in_flight).await?;
+            self.begin_round(backlog, line, frame::COMPLETE).await?;
         }
     }
 
@@ -282,6 +285,12 @@ impl Task {
 
     /// Sends what has changed, and waits until it is applied.
     async fn send_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
+        self.begin_round(backlog, line, end).await?;
+        line.await_applied(&mut backlog.in_flight, 0).await
+    }
+
+    /// Sends what has changed.
+    async fn begin_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
         let (round, mut notes, position) = backlog.journal.cut(|| {
             self.outflow.cut().map(|(round, mut notes)| {
@@ -300,12 +309,7 @@ impl Task {
             out.extend(notes);
             frame::append(out, end, |out| out.extend((now_us() / 1000).to_le_bytes()));
         };
-        backlog.send(line, end).await?;
-        if let Some(changes) = changes {
-            *self.node.replication.delivered.lock() = Some((self.outflow.number, changes));
-        }
-        self.outflow.acknowledge(round);
-        self.node.replication.count_applied(self.outflow.number, backlog.journal.visited());
-        Ok(())
+        let receipt = Receipt { round, changes, visited: backlog.journal.visited() };
+        backlog.send(line, receipt, end).await
     }
 }

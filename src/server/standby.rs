@@ -6,7 +6,7 @@
 pub(super) mod inlet;
 
 use crate::command::Replay;
-use crate::journal::{self, Damaged, frame, shifted};
+use crate::journal::{self, Damaged, ROUNDS_IN_FLIGHT_MAX, frame, shifted};
 use crate::logging::is_exiting;
 use crate::net::{StdStream, Stream};
 use crate::resp::{Args, Error, parse_int};
@@ -155,7 +155,8 @@ impl Standby<'_> {
 
     fn follow(&mut self, inlet: &mut Inlet<'_>) -> Result<Infallible> {
         let (node, number) = (self.node, self.inflow.number);
-        let mut replied_ms = now_us() / 1000;
+        // When it has sent its last replies, the oldest first.
+        let mut replied_ms = [now_us() / 1000; ROUNDS_IN_FLIGHT_MAX];
         let kept = self.begin(inlet)?;
         let first = kept.unwrap_or(Position { first_stream: number, rounds: 0 });
         let (mut at, mut is_filled, mut is_in_sync) = (first, kept.is_some(), false);
@@ -169,7 +170,7 @@ impl Standby<'_> {
             let mut clock_lag = None;
             if matches!(kind, frame::PARTIAL | frame::COMPLETE) {
                 let time = u64::from_le_bytes(inlet.get(content).try_into().map_err(|_| Damaged)?);
-                self.correct_shift(time, replied_ms);
+                self.correct_shift(time, replied_ms[0]);
                 let lag_ms = shifted(time, self.inflow.shift_ms).saturating_sub(now_us() / 1000);
                 clock_lag = Some(Duration::from_millis(lag_ms.min(CLOCK_LAG_MAX_MS)));
                 at.rounds += 1;
@@ -208,7 +209,8 @@ impl Standby<'_> {
                 node.replication.enter(number, Phase::InSync);
             }
             if clock_lag.is_some() {
-                replied_ms = now_us() / 1000;
+                replied_ms[0] = now_us() / 1000;
+                replied_ms.rotate_left(1);
                 inlet.send(&[frame::APPLIED])?;
                 node.replication.count_applied(number, 0);
             }

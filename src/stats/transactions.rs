@@ -127,6 +127,8 @@ pub(crate) struct TransactionStats {
     pub(crate) committed: AtomicU64,
     pub(crate) failed: AtomicU64,
     pub(crate) conflicts: AtomicU64,
+    /// How often attempts have waited for the replies of their nodes.
+    pub(crate) round_trips: AtomicU64,
     /// The batches that were committed, their members, and the most members of one.
     pub(crate) batches: AtomicU64,
     pub(crate) batched: AtomicU64,

@@ -1,16 +1,19 @@
 //! Transactions, scripts and commands with keys on several nodes.
 
 mod anomalies;
+mod batches;
 pub mod blocked;
 mod changes;
 mod colocation;
 mod commands;
+mod copies;
 mod exec;
 mod histories;
 mod leases;
 mod listing;
 mod memory;
 mod order;
+mod pools;
 pub mod recovery;
 mod scripts;
 mod settings;
@@ -45,6 +48,21 @@ pub fn exec(conn: &mut Conn, commands: &str) -> Value {
         assert_eq!(conn.read().text(), "QUEUED", "{command}");
     }
     conn.read()
+}
+
+/// Returns a number from a coordinator's INFO.
+#[track_caller]
+pub fn counter(conn: &mut Conn, name: &str) -> u64 {
+    let info = conn.cmd("INFO larder").text();
+    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.unwrap_or_else(|| panic!("no {name} in {info}")).parse().unwrap()
+}
+
+/// Sends commands, separated by semicolons, at once. Returns their replies.
+pub fn pipeline(conn: &mut Conn, commands: &str) -> Vec<Value> {
+    let lines = Vec::from_iter(commands.split_terminator(';'));
+    conn.send_all(&lines);
+    lines.iter().map(|_| conn.read()).collect()
 }
 
 /// A script across nodes that keeps its locks until it is told to end. `busy-reply-threshold` must be 0.

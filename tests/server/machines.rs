@@ -187,7 +187,7 @@ fn the_latest_release_is_replaced_under_writes() {
                 );
             }
             site.wait_status(1, |status| {
-                status["warnings"].to_string().contains("feature level 3")
+                status["warnings"].to_string().contains("feature level 4")
             });
             site.run(&format!("cluster upgrade {}", site.addr(1))).ok();
         }

@@ -30,6 +30,11 @@ impl Program {
         }
     }
 
+    pub(crate) fn script(&self) -> Option<&Arc<Script>> {
+        let Program::Script(script) = self else { return None };
+        Some(script)
+    }
+
     /// Returns its name, if it is a function.
     pub(crate) fn function(&self) -> Option<&str> {
         let Program::Function(library, at) = self else { return None };

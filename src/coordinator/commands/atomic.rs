@@ -3,7 +3,7 @@
 mod trial;
 
 use super::flushing::Doomed;
-use crate::command::{Found, script_named};
+use crate::command::Found;
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::Stop;
 use crate::coordinator::plan::gather::Caller;
@@ -52,13 +52,7 @@ impl Coordinator {
             return Outcome::Wait;
         }
         if self.may_queue(call, found, args) {
-            let script = found.row.run.runs.and_then(|runs| script_named(call.server, runs, args));
-            return self.queue_request(
-                call,
-                (found, args),
-                Role::Transaction,
-                script.map(|it| it.digest),
-            );
+            return self.queue_request(call, (found, args), Role::Transaction);
         }
         *call.pending = None;
         let (request, client) = (args.to_owned(), call.session.client.clone());

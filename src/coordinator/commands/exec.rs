@@ -45,7 +45,7 @@ impl Coordinator {
             return Ok(Outcome::Wait);
         };
         queued(&queue).for_each(|(found, args)| call.server.show(call.session, found.row, args));
-        Ok(self.enqueue(call, exec_id(), Work::Exec(queue), role, None))
+        Ok(self.enqueue(call, exec_id(), Work::Exec(queue), role))
     }
 
     /// Executes a queue, or continues to do so.

@@ -9,7 +9,7 @@ use crate::coordinator::router::scheduler::{MEMBERS_MAX, Member, Role, Work};
 use crate::coordinator::router::scope::Scope;
 use crate::feature::Feature;
 use crate::resp::Args;
-use crate::script::{Digest, Script};
+use crate::script::Script;
 use crate::server::{Call, Outcome, Queue};
 
 /// A larger request that needs no transaction waits for the links, which carry it without a copy.
@@ -109,17 +109,15 @@ impl Coordinator {
         }
         let mut needs_batch =
             !found.is_single_key && matches!(self.router.scope(found, args), Ok(Scope::Atomic));
-        let mut digest = None;
         if let Some(runs) = found.row.run.runs {
             let Some(script) = script_named(call.server, runs, args) else { return Outcome::Wait };
             if !needs_batch && self.router.returned.is_simple(&script.digest) == Some(false) {
                 return Outcome::Wait;
             }
             needs_batch |= !is_confined(&script);
-            digest = Some(script.digest);
         }
         match self.role_behind(call, needs_batch, args.payload_len()) {
-            Some(role) => self.queue_request(call, (found, args), role, digest),
+            Some(role) => self.queue_request(call, (found, args), role),
             None => Outcome::Wait,
         }
     }
@@ -141,7 +139,7 @@ impl Coordinator {
         if is_simple == Some(false) || !self.may_queue(call, found, args) {
             return None;
         }
-        let outcome = self.queue_request(call, (found, args), role, Some(script.digest));
+        let outcome = self.queue_request(call, (found, args), role);
         // Its first run shows whether further ones should follow it here. Each of their calls may cost a round trip.
         Some(if is_simple.is_none() && !is_confined(script) { Outcome::UnderWay } else { outcome })
     }
@@ -151,9 +149,8 @@ impl Coordinator {
         call: &mut Call<'_>,
         (found, args): (Found, Args<'_>),
         role: Role,
-        digest: Option<Digest>,
     ) -> Outcome {
-        self.enqueue(call, found.id, Work::Request(found, args.to_owned()), role, digest)
+        self.enqueue(call, found.id, Work::Request(found, args.to_owned()), role)
     }
 
     /// Adds a request, whose client has no replies pending but those of the queue.
@@ -163,7 +160,6 @@ impl Coordinator {
         command: u16,
         work: Work,
         role: Role,
-        digest: Option<Digest>,
     ) -> Outcome {
         *call.pending = None;
         let in_flight = &mut call.session.in_flight;
@@ -180,7 +176,6 @@ impl Coordinator {
             db: call.session.db(),
             client: call.session.client.clone(),
             slots,
-            digest,
             company_max: MEMBERS_MAX,
             is_overdue: false,
         };

@@ -1,5 +1,6 @@
 //! The clients that wait on a node's link for blocked clients.
 
+use crate::cluster::NodeId;
 use crate::command::entry_after;
 use crate::resp::{Proto, parse_int};
 use crate::server::Client;
@@ -86,14 +87,16 @@ pub(crate) struct Pool {
     pub(crate) takers: RefCell<Vec<Rc<Taker>>>,
     /// The keys had nothing for its clients, and the nodes will notify it when they have.
     pub(crate) is_armed: Cell<bool>,
+    /// The node at which its last attempt had to wait for other transactions.
+    pub(crate) contested: Cell<Option<NodeId>>,
     /// Notified when a client comes or goes.
     pub(crate) changed: Notify,
 }
 
 impl Pool {
     pub(crate) fn new(blocked: Blocked) -> Self {
-        let (takers, is_armed, changed) = Default::default();
-        Pool { blocked: Rc::new(blocked), takers, is_armed, changed }
+        let (takers, is_armed, contested, changed) = Default::default();
+        Pool { blocked: Rc::new(blocked), takers, is_armed, contested, changed }
     }
 
     /// Removes the clients that have left. Returns since when the first of the others waits.

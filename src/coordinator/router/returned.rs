@@ -1,6 +1,6 @@
-//! The scripts that nodes have returned because they need other nodes, and what scripts have cost in a batch.
+//! The scripts that nodes have returned because they need other nodes, and what scripts have cost in a transaction.
 
-use crate::script::Digest;
+use crate::script::{Digest, Script};
 use crate::task::spawn_local;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -12,8 +12,10 @@ use std::time::{Duration, Instant};
 const REMEMBERED_MAX: usize = 4096;
 /// A script is tried at its node again after at most this many runs elsewhere.
 const BYPASSES_MAX: u8 = 63;
-/// For how long the last run of a script in a batch counts.
+/// For how long the last run of a script in a transaction counts.
 const RUN_COUNTS_FOR: Duration = Duration::from_secs(600);
+/// A script that has taken no longer is expected not to hold up a worker.
+const SHORT_RUN: Duration = Duration::from_millis(1);
 
 /// A hash of a script's name, and the slot of its first key: a script may need other nodes for only some queues.
 pub(crate) type Usage = (u16, u16);
@@ -27,10 +29,12 @@ struct Bypasses {
     next: u8,
 }
 
-/// The last run of a script in a batch.
+/// The last run of a script in a transaction.
 struct LastRun {
     /// It has used only small keys that it declares, so it has cost no round trip.
     is_simple: bool,
+    /// It may also do without a thread.
+    is_short: bool,
     ended: Instant,
 }
 
@@ -43,15 +47,24 @@ pub(crate) struct Returned {
 }
 
 impl Returned {
-    pub(crate) fn note_run(&self, script: Digest, is_simple: bool) {
+    pub(crate) fn note_run(&self, script: &Script, is_simple: bool, took: Duration) {
+        // Workers all draw the same random numbers, as each redis-server does. Scripts on the same keys must not.
+        let draws = || memchr::memmem::find(&script.text, b"random").is_some();
+        let is_short =
+            is_simple && took <= SHORT_RUN && (self.is_short(&script.digest) || !draws());
         let mut last_runs = self.last_runs.borrow_mut();
         if last_runs.len() >= REMEMBERED_MAX {
             last_runs.clear();
         }
-        last_runs.insert(script, LastRun { is_simple, ended: Instant::now() });
+        last_runs.insert(script.digest, LastRun { is_simple, is_short, ended: Instant::now() });
     }
 
-    /// Returns whether the last run of a script in a batch has cost no round trip, if there was one lately.
+    /// Returns whether the next run of a script in a transaction may begin without a thread.
+    pub(crate) fn is_short(&self, script: &Digest) -> bool {
+        self.last_runs.borrow().get(script).is_some_and(|it| it.is_short)
+    }
+
+    /// Returns whether the last run of a script in a transaction has cost no round trip, if there was one lately.
     pub(crate) fn is_simple(&self, script: &Digest) -> Option<bool> {
         let last_runs = self.last_runs.borrow();
         last_runs

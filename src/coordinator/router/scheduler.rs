@@ -15,7 +15,6 @@ use crate::cluster::{NodeId, slot_of};
 use crate::command::{Found, queued};
 use crate::coordinator::plan::gather::Caller;
 use crate::resp::{Args, ArgsBuf};
-use crate::script::Digest;
 use crate::server::{Client, Queue, Server, sleep};
 use crate::slot::SLOTS;
 use std::cell::{Cell, RefCell};
@@ -57,8 +56,6 @@ pub(crate) struct Member {
     pub(crate) caller: Caller,
     /// Those of its declared keys, sorted.
     pub(crate) slots: Vec<u16>,
-    /// Its script, if it is one.
-    pub(crate) digest: Option<Digest>,
     /// The most members that its batch may have.
     pub(crate) company_max: usize,
     /// An earlier request of its connection has waited for a table in vain, so this one does not wait again.
@@ -164,6 +161,8 @@ struct State {
     passes: u64,
     /// A member waits until its client has read its replies.
     has_unread: bool,
+    /// A connection has added a member behind others that have not started yet.
+    has_grown: bool,
 }
 
 /// Sets of the positions of members, each named by its lowest position.
@@ -262,7 +261,8 @@ impl Scheduler {
         let connection = state.connection(&member);
         connection.members += 1;
         connection.hosts += usize::from(member.role != Role::Guest);
-        let is_first = connection.members == 1;
+        let (is_first, is_running) = (connection.members == 1, connection.running > 0);
+        state.has_grown |= !is_first && !is_running;
         let is_claimed = |slot: u16| state.slots[usize::from(slot)].is_claimed;
         if !is_first {
             // Its connection's first member starts a batch, or will when it has stopped waiting.
@@ -285,6 +285,11 @@ impl Scheduler {
             () = self.changed.notified() => {}
             () = async { Box::pin(sleep(UNREAD_CHECK)).await }, if has_unread => {}
         }
+    }
+
+    /// Returns whether a pipeline that has not started has got longer since the last call.
+    pub(crate) fn take_growth(&self) -> bool {
+        std::mem::take(&mut self.state.borrow_mut().has_grown)
     }
 
     /// Takes the members that may start now, in the order of their batches' first members.

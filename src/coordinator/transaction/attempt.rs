@@ -31,6 +31,7 @@ use copies::Copies;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 /// After this many conflicts, a transaction locks whole nodes.
@@ -47,6 +48,8 @@ pub(crate) enum Halt {
     Again,
     /// A script has run ahead of a call that has failed.
     Overrun,
+    /// A script that has begun on the worker would have to wait, or takes long.
+    NeedsThread,
     /// The client's own link to this node must be identified first.
     Unlinked(NodeId),
     /// The client gets this error.
@@ -145,6 +148,8 @@ pub(super) struct Findings {
     pub(super) is_full: bool,
     /// A script has run ahead of a call that has failed.
     pub(super) has_overrun: bool,
+    /// A script could not end on the worker.
+    pub(super) needs_threads: bool,
 }
 
 /// What one request of an attempt has used.
@@ -282,7 +287,7 @@ impl Attempt {
     }
 
     /// Returns the node at which other transactions want its slots, if there is one.
-    pub(super) fn contested(&self) -> Option<NodeId> {
+    pub(crate) fn contested(&self) -> Option<NodeId> {
         self.waited_at.or(self.findings.contested.filter(|_| self.findings.conflicts > 0))
     }
 
@@ -341,6 +346,10 @@ impl Attempt {
     /// Returns whether scripts may go on without the replies that they discard.
     pub(super) fn may_run_ahead(&self) -> bool {
         !self.findings.has_overrun
+    }
+
+    pub(super) fn needs_threads(&self) -> bool {
+        self.findings.needs_threads
     }
 
     /// Notes the keys of a command for the statistics.
@@ -711,6 +720,8 @@ impl Attempt {
 
 impl Drop for Attempt {
     fn drop(&mut self) {
+        let waits = self.round_trips + u32::from(matches!(self.phase, Phase::Committing));
+        self.router.server().transactions.round_trips.fetch_add(waits.into(), Relaxed);
         if self.phase == Phase::Committing {
             self.tell_all(Verb::Seal, false);
             self.end(Verb::Forget);

@@ -35,11 +35,20 @@ const KEPT_BYTES_MAX: usize = 8 << 20;
 /// A batch that has waited for its locks takes on the requests that have arrived meanwhile, unless it has had more
 /// conflicts than this. Their slots could cause yet another one.
 const CONFLICTS_MAX: u32 = 2;
+/// How often connections may read more of their pipelines before a batch starts.
+const READS_MAX: usize = 8;
 
 /// Starts the batches of a worker when they are due. Never ends.
 pub(crate) async fn follow(router: Rc<Router>) {
     loop {
         router.scheduler.due().await;
+        // The rest of a pipeline may be in its socket, and would have to wait for the whole batch.
+        for _ in 0..READS_MAX {
+            if !router.scheduler.take_growth() {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
         router.scheduler.take_batches().into_iter().for_each(|batch| start(&router, batch));
     }
 }
@@ -225,14 +234,11 @@ async fn submit(attempt: &mut Attempt, member: &Member, has_company: bool) -> Re
             return Ok(Answer::Exec(queue::submit(attempt, &member.client, queue, session).await?));
         }
     };
-    let (mode, round_trips) = (Mode::new(db, proto), attempt.round_trips());
+    let mode = Mode::new(db, proto);
     let origin = match found.row.run.runs {
         Some(_) => {
             let caller = (&member.client, &mut Catalog::default());
-            let origin = script::run(attempt, caller, (found, args), mode).await?;
-            let is_simple = attempt.round_trips() == round_trips;
-            member.digest.iter().for_each(|&it| attempt.router.returned.note_run(it, is_simple));
-            origin
+            script::run(attempt, caller, (found, args), mode).await?
         }
         None => {
             attempt.need_room();

@@ -6,10 +6,11 @@
 //! attempt is aborted, and the next one waits for each call.
 
 mod calls;
+mod inline;
 mod thread;
 
 use crate::cluster::slot_of;
-use crate::command::scripting::program::Catalog;
+use crate::command::scripting::program::{Catalog, Program};
 use crate::command::scripting::rules::KILLED;
 use crate::command::{Found, Runs};
 use crate::coordinator::backend::libraries;
@@ -17,9 +18,12 @@ use crate::coordinator::plan::transaction::Origin;
 use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When, slots_of};
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error};
+use crate::script::Invocation;
 use crate::server::Client;
+use bytes::Bytes;
 use calls::Calls;
 use std::sync::Arc;
+use std::time::Instant;
 use thread::{Event, Run};
 
 const COMPARE: &[u8] = b"*3\r\n$6\r\nLARDER\r\n$6\r\nDIGEST\r\n$1\r\n0\r\n";
@@ -47,11 +51,37 @@ pub(super) async fn run(
         Ok(admitted) => admitted,
         Err(error) => return Ok(Origin::Known(encode_error(&error))),
     };
+    let (call, router) = (Invocation { args, keys, proto: mode.proto }, attempt.router.clone());
+    let (began, round_trips) = (Instant::now(), attempt.round_trips());
+    let script = program.script().cloned();
+    let was_short = script.as_ref().is_some_and(|it| router.returned.is_short(&it.digest));
+    let result = match was_short && !attempt.needs_threads() {
+        true => inline::run(attempt, &mut calls, &program, &call)?,
+        false => Box::pin(run_on_thread(attempt, &mut calls, program, &call)).await?,
+    };
+    if let Some(script) = script {
+        router.returned.note_run(&script, attempt.round_trips() == round_trips, began.elapsed());
+    }
+    calls.show();
+    if calls.needs_room {
+        attempt.need_room_for_script();
+    }
+    Ok(Origin::Known(result.unwrap_or_else(|error| encode_error(&error))))
+}
+
+/// Returns the script's reply or error.
+async fn run_on_thread(
+    attempt: &mut Attempt,
+    calls: &mut Calls<'_>,
+    program: Program,
+    &Invocation { args, keys, proto }: &Invocation<'_>,
+) -> Result<Result<Bytes, Error>, Halt> {
+    let server = attempt.router.server().clone();
     // An abort would not undo what a function does to the variables of its library.
     let may_run_ahead = attempt.may_run_ahead() && program.function().is_none();
     let (run, member) = (Run::new(&server, program, args), attempt.member());
     let serving = async {
-        let mut thread = run.start(calls.user(), keys, mode.proto, may_run_ahead).await?;
+        let mut thread = run.start(calls.user(), keys, proto, may_run_ahead).await?;
         loop {
             if !thread.has_event() {
                 // After a failed call, the script might never make another one.
@@ -77,7 +107,7 @@ pub(super) async fn run(
     };
     let served = tokio::select! {
         biased;
-        result = Box::pin(serving) => result,
+        result = serving => result,
         error = run.supervise() => return Err(Halt::Killed { member, error }),
     };
     let mut result = served.map_err(|halt| match halt {
@@ -92,11 +122,7 @@ pub(super) async fn run(
         }
         result = Err(error);
     }
-    calls.show();
-    if calls.needs_room {
-        attempt.need_room_for_script();
-    }
-    Ok(Origin::Known(result.unwrap_or_else(|error| encode_error(&error))))
+    Ok(result)
 }
 
 /// Adopts the libraries of a node, if they differ: one may just have been loaded through another coordinator.

@@ -16,6 +16,7 @@
 //! | `Conflict` | another attempt, which waits for its locks |
 //! | `Again` | another attempt, after a new slot table or a pause. If the waiting takes too long, CLUSTERDOWN |
 //! | `Overrun` | another attempt, in which scripts wait for each reply |
+//! | `NeedsThread` | another attempt, in which each script gets a thread |
 //! | `Unlinked` | another attempt, once the link is identified |
 //! | `Fail` with CLUSTERDOWN | the same as `Again` if a failover may help, and otherwise that error |
 //! | `Fail` with OOM | one more attempt if a script needed the memory, so that the script gets the error |
@@ -87,12 +88,12 @@ impl Txn {
     }
 
     /// Makes the first attempt wait for its locks at a node, without a conflict before.
-    pub(super) fn expect_conflict_at(&mut self, node: Option<NodeId>) {
+    pub(crate) fn expect_conflict_at(&mut self, node: Option<NodeId>) {
         self.findings.contested = node;
     }
 
     /// Adds to the slots for which the next attempt may wait.
-    pub(super) fn expect_slots(&mut self, slots: Slots) {
+    pub(crate) fn expect_slots(&mut self, slots: Slots) {
         self.findings.slots.add(&slots);
     }
 
@@ -147,6 +148,7 @@ impl Txn {
             Halt::Killed { error, .. } => return Err(error.into()),
             Halt::InDoubt => return Err(Txn::in_doubt()),
             Halt::Overrun => self.findings.has_overrun = true,
+            Halt::NeedsThread => self.findings.needs_threads = true,
             Halt::Again | Halt::Split { .. } => self.await_table().await?,
             Halt::Unlinked(node) => {
                 if let Some(own) = &self.own

@@ -59,6 +59,13 @@ impl Frames {
         slices
     }
 
+    pub(super) fn append(&mut self, other: Frames) {
+        let moved = |Piece { at, bytes }| Piece { at: self.encoded.len() + at, bytes };
+        self.pieces.extend(other.pieces.into_iter().map(moved));
+        self.encoded.extend(other.encoded);
+        self.shared_bytes += other.shared_bytes;
+    }
+
     pub(super) fn clear(&mut self) {
         self.encoded.clear();
         self.pieces.clear();

@@ -1,9 +1,12 @@
 //! The connection of an owner to its standby, which fails if the standby makes no progress.
 
+use super::backlog::{InFlight, Receipt, Sent};
+use super::window::Window;
 use crate::cluster;
 use crate::config::Setting;
 use crate::coordinator::{Member, connect_member};
-use crate::journal::{self, frame};
+use crate::feature::Feature;
+use crate::journal::{self, ROUNDS_IN_FLIGHT_MAX, frame};
 use crate::net::Stream;
 use crate::replication::clocks::measure_shift;
 use crate::resp::Socket;
@@ -56,8 +59,7 @@ pub(super) struct Line<'a> {
     input: Vec<u8>,
     ticks: Interval,
     silence: Duration,
-    /// The standby has not applied the last round yet.
-    is_due: bool,
+    window: Window,
 }
 
 impl<'a> Line<'a> {
@@ -77,40 +79,83 @@ impl<'a> Line<'a> {
         };
         let (input, mut ticks) = (Vec::with_capacity(1024), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let silence = Duration::ZERO;
-        Ok((Line { node, outflow, stream, input, ticks, silence, is_due: false }, kept))
+        let (silence, window) = (Duration::ZERO, Window::new(Instant::now()));
+        Ok((Line { node, outflow, stream, input, ticks, silence, window }, kept))
     }
 
-    /// Waits until a round is wanted, or it is time to check that the standby is alive.
-    pub(super) async fn rest(&mut self) {
-        let mut ticks = 0;
-        while ticks < 2 && !self.outflow.is_behind() {
-            tokio::select! {
-                biased;
-                () = self.outflow.wanted.notified() => {}
-                _ = self.ticks.tick() => ticks += 1,
-            }
+    /// Returns how many rounds may be in flight.
+    fn window(&self) -> usize {
+        match self.node.server.metadata.supports(Feature::Batches) {
+            false => 1,
+            // Tests have no delay between their machines, and must meet several rounds all the same.
+            true if cfg!(debug_assertions) => ROUNDS_IN_FLIGHT_MAX,
+            true => self.window.size(),
         }
     }
 
-    /// Sends frames. If they end a round, waits until it is applied.
-    pub(super) async fn send(
+    /// Waits until a round is wanted and may be sent, or it is time to check that the standby is alive.
+    pub(super) async fn rest(&mut self, in_flight: &mut InFlight) -> Result<()> {
+        let outflow = self.outflow;
+        while let Some(others) = in_flight.count().checked_sub(1) {
+            let has_room = in_flight.count() < self.window();
+            tokio::select! {
+                biased;
+                applied = self.await_applied(in_flight, others) => applied?,
+                () = outflow.wanted.notified(), if has_room => {}
+            }
+            let has_changes = !outflow.rounds.is_closed(outflow.rounds.changed());
+            if has_changes && in_flight.count() < self.window() {
+                return Ok(());
+            }
+        }
+        let mut ticks = 0;
+        while ticks < 2 && !outflow.is_behind() {
+            tokio::select! {
+                biased;
+                () = outflow.wanted.notified() => {}
+                _ = self.ticks.tick() => ticks += 1,
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until only so many rounds are left in flight.
+    pub(super) async fn await_applied(
         &mut self,
-        mut frames: &mut [IoSlice<'_>],
-        ends_round: bool,
+        in_flight: &mut InFlight,
+        left: usize,
     ) -> Result<()> {
-        let bytes = frames.iter().map(|it| it.len()).sum();
-        self.node.replication.count_bytes(self.outflow.number, bytes);
-        self.is_due = ends_round;
-        poll_fn(|cx| -> Poll<Result<()>> {
-            let written = self.write(cx, &mut frames);
-            // The standby's own reason says more than a failed write.
-            self.read(cx)?;
-            if written? && !self.is_due {
+        poll_fn(|cx| {
+            self.read(cx, in_flight)?;
+            if in_flight.count() <= left {
                 return Poll::Ready(Ok(()));
             }
             self.count_silence(cx)?;
             Poll::Pending
+        })
+        .await
+    }
+
+    /// Sends frames of the round that follows those in flight.
+    pub(super) async fn send(
+        &mut self,
+        mut frames: &mut [IoSlice<'_>],
+        in_flight: &mut InFlight,
+    ) -> Result<()> {
+        let bytes = frames.iter().map(|it| it.len()).sum();
+        self.node.replication.count_bytes(self.outflow.number, bytes);
+        poll_fn(|cx| {
+            // After the write, the standby might confirm this round before it counts as in flight.
+            self.read(cx, in_flight)?;
+            // The buffer of a frozen standby takes small rounds, so that shows no progress of earlier ones.
+            match self.write(cx, &mut frames, in_flight.count() == 0) {
+                Ok(true) => Poll::Ready(Ok(())),
+                Ok(false) => self
+                    .count_silence(cx)
+                    .map_or_else(|it| Poll::Ready(Err(it)), |()| Poll::Pending),
+                // The standby's own reason says more than a failed write.
+                Err(error) => Poll::Ready(self.read(cx, in_flight).and(Err(error))),
+            }
         })
         .await
     }
@@ -120,34 +165,49 @@ impl<'a> Line<'a> {
         &mut self,
         cx: &mut task::Context<'_>,
         bytes: &mut &mut [IoSlice<'_>],
+        shows_progress: bool,
     ) -> Result<bool> {
         while !bytes.is_empty() && self.stream.poll_write_ready(cx)?.is_ready() {
             match self.stream.try_write(&bytes[..bytes.len().min(SLICES_MAX)]) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 written => {
                     IoSlice::advance_slices(bytes, written?);
-                    self.silence = Duration::ZERO;
+                    if shows_progress {
+                        self.silence = Duration::ZERO;
+                    }
                 }
             }
         }
         Ok(bytes.is_empty() && self.stream.is_sent(cx)?)
     }
 
-    fn read(&mut self, cx: &mut task::Context<'_>) -> Result<()> {
-        let input = &mut self.input;
-        while let Poll::Ready(read) = self.stream.poll_read(cx, |stream| stream.try_read(input)) {
+    fn read(&mut self, cx: &mut task::Context<'_>, in_flight: &mut InFlight) -> Result<()> {
+        while let Poll::Ready(read) = self.stream.poll_read(cx, |it| it.try_read(&mut self.input)) {
             ensure!(read? > 0, "it closed the connection");
-            for (at, &byte) in input.iter().enumerate() {
-                match byte {
+            for at in 0..self.input.len() {
+                match self.input[at] {
                     frame::WORKING => {}
-                    frame::APPLIED if self.is_due => self.is_due = false,
-                    _ => bail!("{}", String::from_utf8_lossy(&input[at + 1..])),
+                    frame::APPLIED if in_flight.count() > 0 => {
+                        in_flight.confirm().into_iter().for_each(|sent| self.acknowledge(sent));
+                    }
+                    _ => bail!("{}", String::from_utf8_lossy(&self.input[at + 1..])),
                 }
             }
-            input.clear();
+            self.input.clear();
             self.silence = Duration::ZERO;
         }
         Ok(())
+    }
+
+    /// Releases the output that waits for a round.
+    fn acknowledge(&mut self, Sent { receipt, at }: Sent) {
+        let (Receipt { round, changes, visited }, stream) = (receipt, self.outflow.number);
+        if let Some(changes) = changes {
+            *self.node.replication.delivered.lock() = Some((stream, changes));
+        }
+        self.outflow.acknowledge(round);
+        self.node.replication.count_applied(stream, visited);
+        self.window.note_round(at, Instant::now());
     }
 
     fn count_silence(&mut self, cx: &mut task::Context<'_>) -> Result<()> {

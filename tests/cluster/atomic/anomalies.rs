@@ -39,9 +39,22 @@ pub struct Txn {
     pub invoked: Time,
     pub ended: Time,
     pub outcome: Outcome,
+    /// How many transactions directly before it in the history were sent ahead of it, in the same pipeline.
+    pub ahead: usize,
+}
+
+impl Op {
+    fn key(&self) -> Key {
+        let (Op::Append(key, _) | Op::Read(key, _)) = self;
+        *key
+    }
 }
 
 impl Txn {
+    fn shares_key(&self, other: &Txn) -> bool {
+        self.ops.iter().any(|op| other.ops.iter().any(|it| it.key() == op.key()))
+    }
+
     /// Returns its reads, each with its position.
     fn reads(&self) -> impl Iterator<Item = (usize, Key, &[u32])> {
         self.ops.iter().enumerate().filter_map(|(at, op)| match op {
@@ -75,6 +88,8 @@ enum Order {
     /// It has not found the element of the other one.
     ReadWrite,
     RealTime,
+    /// Its connection has sent it before the other one, which uses one of its keys.
+    Pipeline,
 }
 
 /// The successors of each transaction, followed by those of points in time.
@@ -213,6 +228,11 @@ pub fn find(history: &[Txn], losses: &[Loss]) -> Option<(Time, String)> {
             }
         }
     }
+    for (at, txn) in history.iter().enumerate().filter(|&(at, _)| is_committed[at]) {
+        let ahead =
+            (at - txn.ahead..at).filter(|&it| is_committed[it] && history[it].shares_key(txn));
+        ahead.for_each(|earlier| graph.add(earlier, at, Order::Pipeline));
+    }
     let mut cycle = graph.cycle(graph.find_cycle()?);
     cycle.retain(|&(at, _)| at < history.len());
     let lines: Vec<_> =
@@ -232,7 +252,7 @@ mod tests {
             let list: Vec<u32> = word.chars().filter_map(|digit| digit.to_digit(10)).collect();
             if word.contains('+') { Op::Append(key, list[0]) } else { Op::Read(key, list) }
         };
-        Txn { ops: ops.split(' ').map(op).collect(), invoked, ended, outcome }
+        Txn { ops: ops.split(' ').map(op).collect(), invoked, ended, outcome, ahead: 0 }
     }
 
     fn concurrent(all: &str) -> Vec<Txn> {
@@ -279,6 +299,20 @@ mod tests {
         for history in ["a+1, b=, a=", "a=1, a+1", "a+1, a+2, a=21"] {
             assert_eq!(find(&concurrent(history), &[]), None);
             assert_found(&in_turn(Committed, history), "RealTime");
+        }
+    }
+
+    #[test]
+    fn a_pipeline_keeps_its_order_for_each_key() {
+        let pipelined = |all: &str| {
+            let mut history = concurrent(all);
+            history[1].ahead = 1;
+            history
+        };
+        assert_eq!(find(&pipelined("a+1, b+2, a= b=2"), &[]), None);
+        for history in ["a+1, a=", "a=1, a+1", "a+1, b+3 a+2, a=21"] {
+            assert_eq!(find(&concurrent(history), &[]), None);
+            assert_found(&pipelined(history), "Pipeline");
         }
     }
 

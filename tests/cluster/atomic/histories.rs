@@ -3,6 +3,7 @@
 //! With an even seed, three coordinators vote; with an odd one, one of two decides.
 
 use super::colocation::automatic::automatic;
+use super::counter;
 use super::workload::{ALL, Record, Way, Workload};
 use crate::cluster::cuts::{ALONE, Cuts, GROUP};
 use crate::cluster::faults::{Faults, VOTERS};
@@ -43,6 +44,22 @@ fn atomicity_node_has_anomalies() {
             load.finish(doors.clone()).anomaly(&[]).is_some_and(|it| it.1.starts_with(expected))
         });
     }
+}
+
+/// Most transactions commit in batches, while the batches of two coordinators compete.
+#[test]
+fn with_many_clients_on_few_keys() {
+    let (seed, seconds) = seed_and_seconds(1);
+    let cluster = Cluster::start_with(3, 1);
+    let doors = list(cluster.coordinators.iter().map(|one| one.server.addr.clone()).collect());
+    let load = Workload::start(vec![(doors.clone(), None); 4 * CLIENTS], ALL, seed);
+    let end = Instant::now() + Duration::from_secs(seconds);
+    while Instant::now() < end {
+        load.advance(5);
+    }
+    check(&load.finish(doors), &Losses::default());
+    let count = |name| counter(&mut cluster.conn(), name);
+    assert!(count("transaction_batched_requests") > 2 * count("transaction_batches"));
 }
 
 /// No node fails, so every transaction that a crash interrupts is checked on all its keys.

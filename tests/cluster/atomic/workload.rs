@@ -6,7 +6,7 @@ use crate::cluster::history::{Loss, Time, now};
 use crate::cluster::load::{KEYS, List, Stop};
 use crate::cluster::partition::enter;
 use crate::util::{Conn, Value, ok, wait_for};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -18,11 +18,16 @@ const TAGS: usize = 6;
 const ROUND: usize = 200;
 /// After this time without a reply, a client takes another connection.
 const REPLY: Duration = Duration::from_millis(2500);
+/// The most transactions of a pipeline.
+const DEPTH_MAX: usize = 40;
 const AFTER_ERROR: Duration = Duration::from_millis(10);
 
 /// Takes pairs of a key and an element, which is 0 for a read.
 const APPEND: &str = "local r = {} for i = 1, #ARGV, 2 do r[#r + 1] = ARGV[i + 1] == '0' and \
     redis.call('LRANGE', ARGV[i], 0, -1) or redis.call('RPUSH', ARGV[i], ARGV[i + 1]) end return r";
+/// The same for declared keys, with only the elements as arguments. Its text proves that it uses no other keys.
+const CONFINED: &str = "local r = {} for i = 1, #KEYS do r[i] = ARGV[i] == '0' and \
+    redis.call('LRANGE', KEYS[i], 0, -1) or redis.call('RPUSH', KEYS[i], ARGV[i]) end return r";
 const TRANSFER: &str = "local a, b = redis.call('GET', KEYS[1]) or 0, redis.call('GET', ARGV[1]) or 0 \
     redis.call('SET', KEYS[1], a - ARGV[2]) return redis.call('SET', ARGV[1], b + ARGV[2])";
 
@@ -33,12 +38,17 @@ pub enum Way {
     Exec,
     Declared,
     Undeclared,
+    Confined,
+    /// Many of the ways above, and payments, without waiting for each reply.
+    Pipeline,
     WatchedTransfer,
     ScriptedTransfer,
     /// Turns a unit of an account into an element of a purse.
     Withdrawal,
     /// LMOVE between purses.
     Payment,
+    /// BLMOVE between purses, which may have to wait for an element.
+    AwaitedPayment,
     Audit,
 }
 
@@ -47,10 +57,13 @@ pub const ALL: &[Way] = &[
     Way::Exec,
     Way::Declared,
     Way::Undeclared,
+    Way::Confined,
+    Way::Pipeline,
     Way::WatchedTransfer,
     Way::ScriptedTransfer,
     Way::Withdrawal,
     Way::Payment,
+    Way::AwaitedPayment,
     Way::Audit,
 ];
 
@@ -76,6 +89,34 @@ fn number(value: &Value) -> i64 {
     }
 }
 
+/// A transaction on lists, or a payment without `ops`.
+struct Request {
+    way: Way,
+    ops: Vec<Op>,
+    /// Without MULTI and EXEC.
+    lines: Vec<String>,
+    invoked: Time,
+}
+
+impl Request {
+    fn finish(mut self, replies: &Result<Vec<Value>, Outcome>, ahead: usize) -> Txn {
+        for (at, op) in self.ops.iter_mut().enumerate() {
+            if let (Op::Read(_, list), Ok(replies)) = (op, replies) {
+                list.extend(replies[at].items().iter().map(|element| number(element) as u32));
+            }
+        }
+        let outcome = replies.as_ref().err().copied().unwrap_or(Outcome::Committed);
+        Txn { ops: self.ops, invoked: self.invoked, ended: now(), outcome, ahead }
+    }
+
+    fn as_sent(&self) -> Vec<String> {
+        match self.way {
+            Way::Exec => [&["MULTI".into()], &self.lines[..], &["EXEC".into()]].concat(),
+            _ => self.lines.clone(),
+        }
+    }
+}
+
 /// What all clients have done.
 #[derive(Default)]
 pub struct Record {
@@ -86,6 +127,8 @@ pub struct Record {
     /// The totals that were not 0.
     imbalances: Vec<(Round, Time, i64)>,
     commits: BTreeMap<Way, usize>,
+    /// The transactions that have committed within pipelines.
+    pipelined: usize,
     /// By their text without digits.
     errors: BTreeMap<String, usize>,
 }
@@ -93,7 +136,7 @@ pub struct Record {
 impl Record {
     fn current_round(&mut self, seed: u64) -> Round {
         let round = self.rounds.len();
-        if self.commits.values().sum::<usize>() >= round * ROUND {
+        if self.commits.values().sum::<usize>() + self.pipelined >= round * ROUND {
             let tags = fastrand::Rng::with_seed(seed ^ round as u64).choose_multiple(0..KEYS, TAGS);
             let keys = std::array::from_fn(|at| Key {
                 tag: tags[at] + usize::from(self.has_prefix) * KEYS,
@@ -219,11 +262,11 @@ impl Client {
         let [giver, taker] = [0, 1].map(|at| name("purse", round.keys[at]));
         let amount = self.random.i64(1..1000);
         match way {
-            Way::Plain | Way::Exec | Way::Declared | Way::Undeclared => {
-                let count = if way == Way::Plain { 1 } else { self.random.usize(2..6) };
-                let ops = (0..count).map(|_| self.draw(round)).collect();
+            Way::Plain | Way::Exec | Way::Declared | Way::Undeclared | Way::Confined => {
+                let ops = self.draw_all(way, round);
                 self.on_lists(way, ops)
             }
+            Way::Pipeline => self.pipeline(round),
             Way::WatchedTransfer => {
                 self.ask(&[format!("WATCH {from} {to}")])?;
                 let less = number(&self.ask(&[format!("GET {from}")])?) - amount;
@@ -237,8 +280,20 @@ impl Client {
                 self.exec(vec![format!("DECR {from}"), format!("RPUSH {taker} coin")]).map(drop)
             }
             Way::Payment => self.ask(&[format!("LMOVE {giver} {taker} LEFT RIGHT")]).map(drop),
+            Way::AwaitedPayment => {
+                self.ask(&[format!("BLMOVE {giver} {taker} LEFT RIGHT 0.01")]).map(drop)
+            }
             Way::Audit => self.audit(round),
         }
+    }
+
+    fn draw_all(&mut self, way: Way, round: Round) -> Vec<Op> {
+        let count = match way {
+            Way::Plain => 1,
+            Way::Confined => self.random.usize(1..3),
+            _ => self.random.usize(2..6),
+        };
+        (0..count).map(|_| self.draw(round)).collect()
     }
 
     fn draw(&mut self, round: Round) -> Op {
@@ -256,38 +311,105 @@ impl Client {
         }
     }
 
-    fn on_lists(&mut self, way: Way, mut ops: Vec<Op>) -> Result<(), Outcome> {
+    fn request(&mut self, way: Way, ops: Vec<Op>) -> Request {
         let pairs = ops.iter().map(|op| match op {
             Op::Append(key, element) => (name("list", *key), *element),
             Op::Read(key, _) => (name("list", *key), 0),
         });
-        let lines = pairs.clone().map(|(key, element)| match element {
-            0 => format!("LRANGE {key} 0 -1"),
-            _ => format!("RPUSH {key} {element}"),
-        });
-        let (lines, invoked): (Vec<String>, _) = (lines.collect(), now());
-        let replies = match way {
-            Way::Plain => self.ask(&lines).map(|reply| vec![reply]),
-            Way::Exec => self.exec(lines),
+        let (keys, invoked) = (Vec::from_iter(pairs.clone().map(|(key, _)| key)), now());
+        let lines = match way {
+            Way::Plain | Way::Exec => Vec::from_iter(pairs.map(|(key, element)| match element {
+                0 => format!("LRANGE {key} 0 -1"),
+                _ => format!("RPUSH {key} {element}"),
+            })),
+            Way::Confined => {
+                let elements: String = pairs.map(|(_, element)| format!(" {element}")).collect();
+                vec![format!("EVAL \"{CONFINED}\" {} {}{elements}", keys.len(), keys.join(" "))]
+            }
             _ => {
                 let count = if way == Way::Declared { ops.len() } else { self.random.usize(..2) };
-                let mut words: Vec<_> = pairs.clone().take(count).map(|(key, _)| key).collect();
+                let mut words = keys[..count].to_vec();
                 words.extend(pairs.map(|(key, element)| format!("{key} {element}")));
                 // Scripts are routed by what they have needed before, so some must be new.
                 let variant = if self.random.bool() { 0 } else { invoked >> 27 };
-                let line = format!("EVAL \"{APPEND} -- {variant}\" {count} {}", words.join(" "));
-                self.ask(&[line]).map(|reply| reply.items().to_vec())
+                vec![format!("EVAL \"{APPEND} -- {way:?} {variant}\" {count} {}", words.join(" "))]
             }
         };
-        let (ended, outcome) =
-            (now(), replies.as_ref().err().copied().unwrap_or(Outcome::Committed));
-        for (at, op) in ops.iter_mut().enumerate() {
-            if let (Op::Read(_, list), Ok(replies)) = (op, &replies) {
-                list.extend(replies[at].items().iter().map(|element| number(element) as u32));
-            }
-        }
-        self.record.lock().unwrap().history.push(Txn { ops, invoked, ended, outcome });
+        Request { way, ops, lines, invoked }
+    }
+
+    fn on_lists(&mut self, way: Way, ops: Vec<Op>) -> Result<(), Outcome> {
+        let request = self.request(way, ops);
+        let replies = match way {
+            Way::Exec => self.exec(request.lines.clone()),
+            _ => self.ask(&request.lines).and_then(|reply| self.replies(way, Some(reply))),
+        };
+        self.record.lock().unwrap().history.push(request.finish(&replies, 0));
         replies.map(drop)
+    }
+
+    fn draw_pipelined(&mut self, mut round: Round) -> Request {
+        let ways = [Way::Plain, Way::Exec, Way::Declared, Way::Confined, Way::Payment];
+        // Such a script makes the connection wait.
+        let way =
+            if self.random.u8(..30) == 0 { Way::Undeclared } else { ways[self.random.usize(..5)] };
+        if way != Way::Payment {
+            let ops = self.draw_all(way, round);
+            return self.request(way, ops);
+        }
+        self.random.shuffle(&mut round.keys);
+        let [giver, taker] = [0, 1].map(|at| name("purse", round.keys[at]));
+        let lines = vec![format!("LMOVE {giver} {taker} LEFT RIGHT")];
+        Request { way, ops: Vec::new(), lines, invoked: now() }
+    }
+
+    /// Sends some requests at once, and a further one after each reply, as a library does whose threads share a connection.
+    fn pipeline(&mut self, round: Round) -> Result<(), Outcome> {
+        self.ask(&["PING".into()]).map_err(|_| Outcome::Refused)?;
+        let (mut conn, mut unsent) = (self.conn.take().unwrap(), self.random.usize(2..=DEPTH_MAX));
+        let (depth, mut sent) = (self.random.usize(2..=unsent), VecDeque::new());
+        let (mut done, mut is_open) = (Vec::<Txn>::new(), true);
+        loop {
+            let count = if is_open { unsent.min(depth - sent.len()) } else { 0 };
+            let new = Vec::from_iter((0..count).map(|_| self.draw_pipelined(round)));
+            conn.send_all(&Vec::from_iter(new.iter().flat_map(Request::as_sent)));
+            unsent -= count;
+            sent.extend(new);
+            let Some(request) = sent.pop_front() else { break };
+            let lines = 0..if is_open { request.as_sent().len() } else { 0 };
+            let all: Option<Vec<_>> = lines.map(|_| conn.try_read(REPLY)).collect();
+            let mut all = all.unwrap_or_default();
+            is_open &= !all.is_empty();
+            // Otherwise the queued commands would have been executed one by one.
+            assert!(
+                request.way != Way::Exec || all.first().is_none_or(|it| *it == ok()),
+                "{all:?}"
+            );
+            let replies = self.replies(request.way, all.pop());
+            done.push(request.finish(&replies, done.len()));
+        }
+        self.conn = is_open.then_some(conn);
+        let mut record = self.record.lock().unwrap();
+        let commits = done.iter().filter(|txn| txn.outcome == Outcome::Committed).count();
+        record.pipelined += commits;
+        record.history.extend(done);
+        if commits > 0 { Ok(()) } else { Err(Outcome::Failed) }
+    }
+
+    /// Returns the replies to the commands within a request, given its own reply, if there is one.
+    fn replies(&mut self, way: Way, reply: Option<Value>) -> Result<Vec<Value>, Outcome> {
+        match self.judge(reply)? {
+            reply if matches!(way, Way::Plain | Way::Payment) => Ok(vec![reply]),
+            Value::Array(replies) => {
+                match replies.iter().find(|it| matches!(it, Value::Error(_))) {
+                    Some(error) => {
+                        Err(self.fail(&format!("within EXEC: {error:?}"), Outcome::Failed))
+                    }
+                    None => Ok(replies),
+                }
+            }
+            _ => Err(Outcome::Refused),
+        }
     }
 
     fn audit(&mut self, round: Round) -> Result<(), Outcome> {
@@ -305,11 +427,8 @@ impl Client {
         // If MULTI failed, pipelined commands would be executed one by one.
         assert_eq!(self.ask(&["MULTI".into()]).map_err(|_| Outcome::Refused)?, ok());
         lines.push("EXEC".into());
-        let Value::Array(replies) = self.ask(&lines)? else { return Err(Outcome::Refused) };
-        match replies.iter().find(|reply| matches!(reply, Value::Error(_))) {
-            Some(error) => Err(self.fail(&format!("within EXEC: {error:?}"), Outcome::Failed)),
-            None => Ok(replies),
-        }
+        let reply = self.ask(&lines)?;
+        self.replies(Way::Exec, Some(reply))
     }
 
     /// Sends a pipeline, and returns its last reply.
@@ -321,7 +440,12 @@ impl Client {
         }
         let Some(conn) = &mut self.conn else { return Err(Outcome::Refused) };
         lines.iter().for_each(|line| conn.send(line));
-        match lines.iter().try_fold(Value::Null, |_, _| conn.try_read(REPLY)) {
+        let reply = lines.iter().try_fold(Value::Null, |_, _| conn.try_read(REPLY));
+        self.judge(reply)
+    }
+
+    fn judge(&mut self, reply: Option<Value>) -> Result<Value, Outcome> {
+        match reply {
             None => Err(self.fail("no reply", Outcome::Unanswered)),
             Some(Value::Error(text)) => {
                 let refusals = ["nothing was executed", "EXECABORT", "CLUSTERDOWN", "TRYAGAIN"];

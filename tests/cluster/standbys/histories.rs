@@ -142,8 +142,9 @@ fn no_read_is_taken_back() {
     assert_eq!(cluster.conn().cmd("CONFIG SET standby-timeout 20000").text(), "OK");
     assert_eq!(cluster.conn().cmd("INCR count").int(), 1);
     cluster.nodes[1].server.freeze();
-    // One round is in flight at a time, so the second write does not leave the owner.
-    let seen = ["INCR count", "INCR count", "GET count"].map(|line| {
+    // At most four rounds are in flight, so the last write does not leave the owner.
+    let write = "INCR count";
+    let seen = [write, write, write, write, write, "GET count"].map(|line| {
         let mut conn = cluster.nodes[0].server.conn();
         conn.send(line);
         conn.try_read(Duration::from_millis(100))
@@ -159,5 +160,5 @@ fn no_read_is_taken_back() {
         kept = cluster.conn().cmd("GET count").text().parse().ok();
         kept.is_some()
     });
-    assert!(seen[2] <= kept, "{seen:?}, then {kept:?}");
+    assert!(seen[5] <= kept, "{seen:?}, then {kept:?}");
 }

@@ -3,7 +3,7 @@
 use super::{Waiting, puts_back};
 use crate::cluster::slot_of;
 use crate::command::Found;
-use crate::coordinator::link::waiters::Taker;
+use crate::coordinator::link::waiters::{Pool, Taker};
 use crate::coordinator::link::wakeups::{POLL, Wakeup};
 use crate::coordinator::plan::Stop;
 use crate::coordinator::plan::transaction::NodeReplies;
@@ -16,10 +16,12 @@ use crate::feature::Feature;
 use crate::resp::raw::{encode_error, is_busy};
 use crate::resp::{Args, Error, ErrorCode, is_nothing};
 use crate::server::sleep;
+use crate::state::transactions::ledger::Slots;
 use crate::state::transactions::ledger::verb::Verb;
 use crate::state::{BlockingRequest, Stock};
 use crate::stats::Timestamp;
 use bytes::Bytes;
+use std::cell::RefCell;
 use std::rc::Rc;
 
 impl Waiting {
@@ -39,10 +41,11 @@ impl Waiting {
 
     /// Like [`Waiting::pop`], but sees all keys at one moment.
     pub(super) async fn pop_across(&self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
-        let takers = [self.taker(!watched.is_empty())];
+        let taker = self.taker(!watched.is_empty());
         let (router, found, request) = (&self.router, self.found, &self.blocked.request);
-        Round { router, found, request, takers: &takers, watched, is_called: true }.run().await;
-        takers[0].reply.take()
+        let takers = RefCell::new(vec![taker.clone()]);
+        Round { router, found, request, takers, pool: None, watched, is_called: true }.run().await;
+        taker.reply.take()
     }
 }
 
@@ -51,15 +54,17 @@ pub(super) struct Round<'a> {
     pub(super) router: &'a Rc<Router>,
     pub(super) found: Found,
     pub(super) request: &'a BlockingRequest,
-    pub(super) takers: &'a [Rc<Taker>],
+    pub(super) takers: RefCell<Vec<Rc<Taker>>>,
+    /// Its clients join those until the elements are counted.
+    pub(super) pool: Option<&'a Pool>,
     pub(super) watched: &'a [Option<Wakeup>],
     /// Something may have changed for the clients that have waited. Otherwise it runs for the sake of new ones.
     pub(super) is_called: bool,
 }
 
 /// A client, and the position of the key from which it pops.
-struct Pop<'a> {
-    taker: &'a Taker,
+struct Pop {
+    taker: Rc<Taker>,
     key: usize,
 }
 
@@ -71,17 +76,21 @@ impl Round<'_> {
             !matches!(self.router.node_of(&self.router.routes(), slot), Err(Stop::Wait))
         };
         let mut keys: Vec<usize> = self.request.numbers().filter(has_owner).collect();
-        while !keys.is_empty() && self.takers.iter().any(|it| it.is_waiting()) {
+        while !keys.is_empty() && self.takers.borrow().iter().any(|it| it.is_waiting()) {
             let run = async |attempt: &mut Attempt| self.attempt(attempt, &keys).await;
-            let done = Txn::new(self.router, false, Room::Needed).complete(run).await;
-            let error = match done {
+            let mut txn = Txn::new(self.router, false, Room::Needed);
+            if let Some(node) = self.pool.and_then(|pool| pool.contested.get()) {
+                txn.expect_conflict_at(Some(node));
+                txn.expect_slots(self.slots(&keys));
+            }
+            let error = match txn.complete(run).await {
                 Ok(has_more) => return has_more,
                 Err(failure) => failure.encode(),
             };
             let is_passing =
                 is_busy(&error) || ErrorCode::of_reply(&error) == Some(ErrorCode::TryAgain);
-            let has_assigned = self.takers.iter().any(|it| it.is_assigned.get());
-            for taker in self.takers.iter().filter(|it| it.is_waiting()) {
+            let has_assigned = self.takers.borrow().iter().any(|it| it.is_assigned.get());
+            for taker in self.takers.borrow().iter().filter(|it| it.is_waiting()) {
                 let is_concerned = match has_assigned {
                     true => taker.is_assigned.get(),
                     false => self.is_called || !taker.is_checked.get(),
@@ -106,6 +115,10 @@ impl Round<'_> {
         false
     }
 
+    fn slots(&self, keys: &[usize]) -> Slots {
+        keys.iter().map(|&key| slot_of(self.request.key(key))).collect()
+    }
+
     /// Returns the notification about the key with this number, if it has arrived.
     fn notice(&self, key: usize) -> Option<&Wakeup> {
         self.watched.get(key)?.as_ref().filter(|one| one.is_ready())
@@ -114,6 +127,7 @@ impl Round<'_> {
     /// Lets the clients stop waiting for whom nothing is being popped any more.
     fn release(&self) {
         self.takers
+            .borrow()
             .iter()
             .filter(|it| it.is_assigned.take())
             .for_each(|it| it.changed.notify_one());
@@ -123,12 +137,12 @@ impl Round<'_> {
     async fn attempt(&self, attempt: &mut Attempt, keys: &[usize]) -> Result<bool, Halt> {
         self.release();
         let (request, kind, db) =
-            (self.request, self.found.row.group.kind(), self.takers[0].blocked.db);
+            (self.request, self.found.row.group.kind(), self.takers.borrow()[0].blocked.db);
         let has_batches = self.router.server().metadata.supports(Feature::Batches);
         // One that arrives later may be about an element that this attempt does not see.
         let notices: Vec<_> = keys.iter().map(|&key| self.notice(key)).collect();
         let began = Timestamp::now();
-        attempt.lock(keys.iter().map(|&key| slot_of(request.key(key))).collect()).await?;
+        attempt.lock(self.slots(keys)).await?;
         for key in keys.iter().map(|&key| request.key(key)) {
             let verb = if has_batches {
                 Verb::Count { db, kind, key }
@@ -138,8 +152,16 @@ impl Round<'_> {
             attempt.ask(slot_of(key), verb)?;
         }
         let stocks = Vec::from_iter(attempt.replies().await?.iter().map(|it| Stock::parse(it)));
+        if let Some(pool) = self.pool {
+            pool.contested.set(attempt.contested());
+            // The counts hold until the commit. An error would need no commit, and might be older than a new client.
+            if !stocks.iter().any(|it| it.is_other) {
+                self.takers.borrow_mut().clone_from(&pool.takers.borrow());
+            }
+        }
         // Clients that have waited get one of the elements that are promised. New ones would overtake others for good.
-        let has_waited = self.is_called && self.takers.iter().any(|it| it.is_checked.get());
+        let has_waited =
+            self.is_called && self.takers.borrow().iter().any(|it| it.is_checked.get());
         let available = |(stock, notice): (&Stock, &Option<&Wakeup>)| {
             stock.elements - stock.promised
                 + stock.promised.min((has_waited || notice.is_some()).into())
@@ -191,10 +213,10 @@ impl Round<'_> {
 
     /// Gives each client the first key that has an element left, and answers those that get an error. Returns `None` if it is
     /// not known yet whether a client may still run its request.
-    fn assign(&self, stocks: &[Stock], left: &mut [usize], most: usize) -> Option<Vec<Pop<'_>>> {
+    fn assign(&self, stocks: &[Stock], left: &mut [usize], most: usize) -> Option<Vec<Pop>> {
         let (mut pops, mut key) = (Vec::new(), 0);
         let other = stocks.iter().position(|it| it.is_other);
-        for taker in self.takers.iter().filter(|it| it.is_waiting()) {
+        for taker in self.takers.borrow().iter().filter(|it| it.is_waiting()) {
             key += left[key..].iter().take_while(|&&count| count == 0).count();
             if !taker.is_checked.get() && other.is_some_and(|other| other < key) {
                 taker.answer(encode_error(&Error::WRONG_TYPE));
@@ -204,7 +226,7 @@ impl Round<'_> {
                 match if client.is_waiting() { check()? } else { Ok(()) } {
                     Ok(()) => {
                         left[key] -= 1;
-                        pops.push(Pop { taker, key });
+                        pops.push(Pop { taker: taker.clone(), key });
                     }
                     Err(error) => taker.answer(encode_error(&error)),
                 }

@@ -135,7 +135,8 @@ async fn serve(router: Rc<Router>, found: Found, name: Bytes, pool: Rc<Pool>) {
                 router: &router,
                 found,
                 request,
-                takers: &takers,
+                takers: RefCell::new(takers.clone()),
+                pool: Some(&pool),
                 watched: &watched,
                 is_called,
             };

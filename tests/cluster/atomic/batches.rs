@@ -1,0 +1,228 @@
+//! Transactions that wait for the same keys commit together, and none of them feels the others.
+
+use super::blocked::{block, flat};
+use super::recovery::{Coordinator, PATIENT_MS, key_sets};
+use super::{Holder, counter, pipeline, three_nodes};
+use crate::cluster::harness::Cluster;
+use crate::cluster::standbys;
+use crate::util::{Conn, Server, Value, ok, wait_for};
+use serde_json::Value as Json;
+
+/// A cluster whose key `hot` is locked, so that transactions with it pile up.
+struct Jam {
+    up: Server,
+    keys: [Vec<String>; 3],
+    hot: String,
+    holder: Holder,
+    conn: Conn,
+}
+
+impl Jam {
+    /// `prepare` runs before the key is locked.
+    fn new(prepare: impl FnOnce(&Server, &[Vec<String>; 3])) -> Jam {
+        let (up, mut keys) = three_nodes(&["--workers", "1"], 44);
+        let mut conn = up.conn();
+        assert_eq!(conn.cmd("CONFIG SET busy-reply-threshold 0"), ok());
+        let [hot, second, last] = [0, 1, 1].map(|node| keys[node].pop().unwrap());
+        prepare(&up, &keys);
+        let holder = Holder::start(&up, "", [&hot, &second, &last]);
+        Jam { up, keys, hot, holder, conn }
+    }
+
+    /// Sends commands and then an increment of the locked key, in one transaction.
+    fn queue(&mut self, mut conn: Conn, commands: &str) -> Conn {
+        let id = conn.cmd("CLIENT ID").int();
+        pipeline(&mut conn, &format!("MULTI;{commands};INCR {}", self.hot));
+        let waits = self.waits();
+        conn.send("EXEC");
+        wait_for(&format!("the EXEC of client {id}"), || self.waits() > waits);
+        conn
+    }
+
+    fn statistics(&mut self) -> Json {
+        let report: Json = serde_json::from_str(&self.conn.cmd("LARDER STATS").text()).unwrap();
+        find(&report, "awaited_keys").unwrap_or_else(|| panic!("{report:#}")).clone()
+    }
+
+    /// Returns how many transactions have waited for the locked key.
+    fn waits(&mut self) -> u64 {
+        let statistics = self.statistics();
+        let mut all = statistics["awaited_keys"].as_array().unwrap().iter();
+        all.find(|it| it["key"] == self.hot).map_or(0, |it| it["waits"].as_u64().unwrap())
+    }
+
+    /// Unlocks the key. Returns the replies of these clients, and the number of batches that they have needed.
+    fn end(mut self, clients: Vec<Conn>) -> (Server, Vec<Value>, u64) {
+        let before = counter(&mut self.conn, "transaction_batches");
+        self.holder.end(&self.up);
+        let replies = clients.into_iter().map(|mut conn| conn.read()).collect();
+        let batches = counter(&mut self.conn, "transaction_batches") - before - 1;
+        (self.up, replies, batches)
+    }
+}
+
+/// Returns the object in a report that has a field.
+fn find<'a>(report: &'a Json, field: &str) -> Option<&'a Json> {
+    let fields = report.as_object()?;
+    fields
+        .contains_key(field)
+        .then_some(report)
+        .or_else(|| fields.values().find_map(|it| find(it, field)))
+}
+
+/// Returns the value of the popular key after a transaction.
+fn turn(reply: &Value) -> i64 {
+    reply.items().last().unwrap().int()
+}
+
+#[test]
+fn waiting_transactions_commit_together_in_their_order() {
+    let mut jam = Jam::new(|_, _| {});
+    let mut clients = Vec::new();
+    for at in 0..30 {
+        // The last ones need only the node of the popular key.
+        let own = jam.keys[2 - at / 10][at].clone();
+        let command = match at % 2 {
+            0 => format!("SET {own} 1"),
+            _ => format!("EVAL 'return redis.call(\"INCR\", KEYS[1])' 1 {own}"),
+        };
+        clients.push(jam.queue(jam.up.conn(), &command));
+    }
+    let (other, far) = (&jam.keys[0][40], &jam.keys[2][40]);
+    let unrelated = pipeline(&mut jam.up.conn(), &format!("SET {other} 1;RENAME {other} {far}"));
+    assert_eq!(unrelated, [ok(), ok()]);
+    let (_, replies, batches) = jam.end(clients);
+    assert_eq!(Vec::from_iter(replies.iter().map(turn)), Vec::from_iter(1..=30));
+    assert!(batches <= 5, "{batches}");
+}
+
+#[test]
+fn each_member_keeps_its_database_protocol_and_user() {
+    let mut jam = Jam::new(|up, keys| {
+        let user = "ACL SETUSER reader on nopass ~* +@all -hset";
+        pipeline(&mut up.conn(), &format!("HSET {} f v;{user}", keys[1][0]));
+    });
+    let key = jam.keys[1][0].clone();
+    let (mut selected, mut reader) = (jam.up.conn(), jam.up.conn());
+    assert_eq!([selected.cmd("SELECT 1"), reader.cmd("AUTH reader any")], [ok(), ok()]);
+    let read = format!("HGETALL {key}");
+    let write = format!("EVAL 'return redis.call(\"HSET\", KEYS[1], \"g\", 1)' 1 {key}");
+    let clients = vec![
+        jam.queue(jam.up.conn3(), &read),
+        jam.queue(selected, &read),
+        jam.queue(jam.up.conn(), &read),
+        jam.queue(reader, &write),
+        jam.queue(jam.up.conn(), &write),
+    ];
+    let (_, replies, _) = jam.end(clients);
+    let first = Vec::from_iter(replies.iter().map(|reply| reply.items()[0].clone()));
+    assert!(matches!(&first[0], Value::Map(fields) if fields.len() == 1), "{first:?}");
+    assert_eq!([flat(&first[1]), flat(&first[2])], ["", "f v"]);
+    assert!(
+        flat(&first[3]).contains("can't run this command")
+            || flat(&first[3]).contains("NOPERM")
+            || flat(&first[3]).contains("no permissions"),
+        "{first:?}"
+    );
+    assert_eq!(first[4].int(), 1);
+    assert_eq!(Vec::from_iter(replies.iter().map(turn)), [1, 1, 2, 3, 4]);
+}
+
+#[test]
+fn only_the_member_that_is_refused_gets_the_error() {
+    let mut jam = Jam::new(|up, keys| {
+        let fill = format!("SETRANGE {} 3000000 v", keys[2][0]);
+        let limit = "CONFIG SET maxmemory-policy noeviction maxmemory 2mb";
+        assert_eq!(pipeline(&mut up.conn(), &format!("{fill};{limit}"))[1], ok());
+    });
+    let mut clients = Vec::new();
+    for at in 1..10 {
+        let key = jam.keys[if at == 6 { 2 } else { 1 }][at].clone();
+        clients.push(jam.queue(jam.up.conn(), &format!("SET {key} v")));
+    }
+    let (_, mut replies, _) = jam.end(clients);
+    assert!(flat(&replies.remove(5)).contains("OOM"));
+    assert_eq!(Vec::from_iter(replies.iter().map(turn)), Vec::from_iter(1..=8));
+}
+
+#[test]
+fn the_others_commit_without_a_killed_member() {
+    let mut jam = Jam::new(|_, _| {});
+    let (key, mut victim) = (jam.keys[2][0].clone(), jam.up.conn());
+    let id = victim.cmd("CLIENT ID").int();
+    let first = jam.queue(jam.up.conn(), &format!("APPEND {key} a"));
+    let mut victim = jam.queue(victim, &format!("APPEND {key} b"));
+    let last = jam.queue(jam.up.conn(), &format!("APPEND {key} c"));
+    assert_eq!(jam.conn.cmd(&format!("CLIENT KILL ID {id}")).int(), 1);
+    assert!(victim.closed());
+    let (up, replies, _) = jam.end(vec![first, last]);
+    assert_eq!(Vec::from_iter(replies.iter().map(turn)), [1, 2]);
+    assert_eq!(up.conn().cmd(&format!("GET {key}")).text(), "ac");
+}
+
+#[test]
+fn large_replies_end_a_batch() {
+    let mut jam =
+        Jam::new(|up, keys| _ = up.conn().cmd(&format!("SETRANGE {} 5999999 v", keys[2][0])));
+    let read = format!("GET {}", jam.keys[2][0]);
+    let clients = (0..12).map(|_| jam.queue(jam.up.conn(), &read)).collect();
+    let (_, replies, batches) = jam.end(clients);
+    assert!(replies.iter().all(|reply| reply.items()[0].text().len() == 6_000_000));
+    assert_eq!(Vec::from_iter(replies.iter().map(turn)), Vec::from_iter(1..=12));
+    assert!(batches >= 3, "{batches}");
+}
+
+#[test]
+fn a_member_does_not_pop_what_a_blocked_client_is_owed() {
+    let (up, [near, far, _]) = three_nodes(&[], 2);
+    let (list, beside, far) = (&near[0], &near[1], &far[0]);
+    let in_script = format!("EVAL 'return redis.call(\"LPOP\", KEYS[1])' 2 {list} {far}");
+    let in_exec = format!("MULTI;INCR {far};LPOP {list};EXEC");
+    for request in [format!("BLPOP {list} 0"), format!("BLPOP {beside} {list} 0")] {
+        for pop in [&format!("LPOP {list}"), &in_exec, &in_script] {
+            let (mut blocked, _) = block(&up, &request);
+            let push = format!("MULTI;RPUSH {list} owed spare;INCR {far};EXEC");
+            let replies = pipeline(&mut up.conn(), &format!("{push};{pop}"));
+            assert_eq!(flat(replies.last().unwrap()).trim(), "spare", "{pop}");
+            assert_eq!(flat(&blocked.read()), format!("{list} owed"));
+        }
+    }
+}
+
+#[test]
+fn a_dead_node_fails_only_the_members_that_need_it() {
+    let mut cluster = Cluster::start(3);
+    let keys = cluster.owned_keys("k", 1);
+    let (mut conn, [a, b, dead]) = (cluster.conn(), [0, 1, 2].map(|node| &keys[node][0]));
+    pipeline(&mut conn, &format!("SET {a} 0;MULTI;GET {a};GET {b};GET {dead};EXEC"));
+    cluster.nodes[2].server.freeze();
+    let with = |other: &str| format!("MULTI;INCR {a};GET {other};EXEC;");
+    let all = [with(b), with(b), with(dead), with(b)].concat();
+    conn.send_all(&Vec::from_iter(all.split_terminator(';')));
+    cluster.nodes[2].server.kill();
+    let replies = Vec::from_iter((0..16).map(|_| conn.read()).skip(3).step_by(4));
+    // The slots of the dead node may have got a new owner meanwhile.
+    let is_refused = matches!(replies[2], Value::Error(_));
+    let turns = [0, 1, 3].map(|at| replies[at].items()[0].int());
+    assert_eq!(turns, [1, 2, 4 - i64::from(is_refused)], "{replies:?}");
+}
+
+#[test]
+fn a_huge_reply_does_not_drop_the_kept_replies_of_the_others() {
+    let cluster = standbys::start(2);
+    let [keys] = key_sets(&cluster);
+    let huge = format!("{{{}}}huge", keys[0]);
+    cluster.conn().cmd(&format!("SETRANGE {huge} 20000000 v"));
+    let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
+    let id = coordinator.write(&keys, 0, &[]);
+    // The last two bytes of a mode are the position of a later member.
+    for (mode, command) in [(&b"\0\x02\0"[..], "GET"), (b"\0\x02\0\x01\0", "STRLEN")] {
+        let words = [b"QUEUE", mode, b"", command.as_bytes(), huge.as_bytes()];
+        assert_eq!(coordinator.say(0, id, &words), ok());
+    }
+    (0..2).for_each(|node| assert_eq!(coordinator.prepare(node, id), ok()));
+    assert_eq!(coordinator.say(0, id, &[b"COMMIT", b"100000000"]).items().len(), 3);
+    let outcome = coordinator.say(0, id, &[b"OUTCOME"]);
+    let text = format!("{outcome:?}");
+    assert!(text.len() < 1000 && text.contains("20000001"), "{text}");
+}
