@@ -77,14 +77,14 @@
 //! ## A transaction across nodes
 //!
 //! 1. `Router::scope` (`coordinator/router/scope.rs`) finds that the keys of, say, a RENAME are on two nodes.
-//!    `Coordinator::transact` waits for the client's earlier replies, and starts `run_transaction`
-//!    (`coordinator/transaction.rs`) as a task.
-//! 2. `Txn::complete` (`coordinator/transaction/txn.rs`) begins an attempt. `Attempt::lock` asks each node for the slots,
-//!    by a `Verb` (`state/transactions/ledger/verb.rs`) on a link on which nothing waits. The node's `Ledger`
-//!    (`state/transactions/ledger.rs`) grants them, or reports a conflict: then the attempt ends, and the next one waits
-//!    for its locks in the order of the nodes.
-//! 3. `coordinator/transaction/across.rs` fetches the value, and sends a write to each node. These only keep the commands
-//!    (`node/participant.rs`); one whose reply is needed now runs on a draft of its keys.
+//!    `Coordinator::transact` waits for the client's earlier replies, and adds the request to the worker's `Scheduler`
+//!    (`coordinator/router/scheduler.rs`). That forms a batch of the requests which share slots or a connection.
+//! 2. The batch (`coordinator/transaction/batch.rs`) begins an attempt (`coordinator/transaction/txn.rs`). `Attempt::lock`
+//!    asks each node for the slots, by a `Verb` (`state/transactions/ledger/verb.rs`) on a link on which nothing waits. The
+//!    node's `Ledger` (`state/transactions/ledger.rs`) grants them, or reports a conflict: then the attempt ends, and the
+//!    next one waits for its locks. Small keys are copied in the same round trip.
+//! 3. `coordinator/transaction/across.rs` reads the value, and sends a write to each node. These only keep the commands
+//!    (`node/participant.rs`); one whose reply is needed now, and has no copies, runs on a draft of its keys.
 //! 4. `Attempt::commit` has all nodes promise, and then execute their commands and unlock. If the coordinator is lost in
 //!    between, the nodes ask each other for the outcome (`cluster/commit.rs`).
 //!

@@ -26,7 +26,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from harness.job import Job
+from harness import tables
+from harness.job import Job, Result
 from harness.machines import HOSTS
 from harness.relay import DistantMachines
 from harness.servers import SOCKET_SECONDS, BenchError, exchange, request
@@ -73,11 +74,12 @@ class Repeated:
     name: str
     commands: str
     writes: bool = True
+    has_conflicts: bool = True
 
 
 REPEATED = [
-    Repeated("`SET @ v`", "SET @ v"),
-    Repeated("`MULTI; SET @ v; SET @ v; EXEC`", "MULTI; SET @ v; SET @ v; EXEC"),
+    Repeated("`SET @ v`", "SET @ v", has_conflicts=False),
+    Repeated("`MULTI; SET @ v; SET @ v; EXEC`", "MULTI; SET @ v; SET @ v; EXEC", has_conflicts=False),
     Repeated("`MULTI; SET @ v; INCR total; EXEC`", "MULTI; SET @ v; INCR total; EXEC"),
     Repeated("the same with three tag sets", "MULTI; SET @ v; SADD tag:a @; SADD tag:b @; SADD all @; EXEC"),
     Repeated("ten GETs of popular keys in MULTI", f"MULTI; {'GET popular%; ' * 10}EXEC", writes=False),
@@ -151,18 +153,23 @@ def head(title: str, *columns: str) -> None:
     print(f"\n| {title} | {' | '.join(columns)} |\n| --- |{' ---: |' * len(columns)}")
 
 
-def show_pipelines(job: Job, note: str) -> None:
-    """Prints the time of each pipeline in round trips."""
+def show_pipelines(job: Job, note: str) -> str:
+    """Prints the time of each pipeline in round trips. Returns a sentence about them."""
+    ours, theirs = [], []
     head(f"round trips of {GROUPS} times{note}", REDIS.name, "Larder")
     for commands in PIPELINES:
-        requests, cells = [it for number in range(GROUPS) for it in numbered(commands, number)], []
-        for side in (REDIS, ONE):
+        requests = [it for number in range(GROUPS) for it in numbered(commands, number)]
+        for side, found in ((REDIS, theirs), (ONE, ours)):
             wait = [side.after_writes] if side.after_writes and not commands.startswith("SINTER") else []
             with contextlib.ExitStack() as stack:
                 (sock,) = open_clients(stack, side, 1)
                 turns = [converse(sock, requests + wait) for _ in range(1 + job.rounds())]
-            cells.append(f"{median(turns[1:]) / (2 * FAR):.1f}")
-        print(f"| `{commands}` | {' | '.join(cells)} |")
+            found.append(median(turns[1:]) / (2 * FAR))
+        print(f"| `{commands}` | {theirs[-1]:.1f} | {ours[-1]:.1f} |")
+    return (
+        f"Over a network, a pipeline of {GROUPS} commands, transactions or scripts takes {min(ours):.0f} to {max(ours):.0f} "
+        f"round trips with three servers, and at most {max(theirs):.0f} with Redis, a replica and WAIT."
+    )
 
 
 def variants(load: Repeated) -> list[bytes]:
@@ -210,8 +217,9 @@ def reply_lines(sock: socket.socket, requests: bytes) -> int:
         return sum(1 for _ in itertools.takewhile(lambda line: line not in (b"", b"+PONG\r\n"), lines))
 
 
-def show_popular(job: Job, note: str) -> None:
-    """Prints the rate of each load, and its share of the rate of Redis."""
+def show_popular(job: Job, note: str) -> str:
+    """Prints the rate of each load, and its share of the rate of Redis. Returns a sentence about them."""
+    contended: list[list[float]] = []
     head(f"{CLIENTS} clients, a second{note}", REDIS.name, ONE.name, "share", THREE.name, "share")
     for load in REPEATED:
         instances = variants(load)
@@ -226,8 +234,15 @@ def show_popular(job: Job, note: str) -> None:
 
         rounds = [[turn(side) for side in SIDES] for _ in range(job.rounds())]
         rates = [f"{median(it):,.0f}" for it in zip(*rounds, strict=True)]
-        shares = [f"{median(it[at] / it[0] for it in rounds):.2f}" for at in (1, 2)]
-        print(f"| {load.name} | {rates[0]} | {rates[1]} | {shares[0]} | {rates[2]} | {shares[1]} |")
+        shares = [median(it[at] / it[0] for it in rounds) for at in (1, 2)]
+        print(f"| {load.name} | {rates[0]} | {rates[1]} | {shares[0]:.2f} | {rates[2]} | {shares[1]:.2f} |")
+        if load.has_conflicts:
+            contended.append(shares)
+    one, three = (f"{min(it):.2f} to {max(it):.2f}" for it in zip(*contended, strict=True))
+    return (
+        f"With machines 1 ms apart, {CLIENTS} clients whose transactions share popular keys reach {one} of the rate of "
+        f"that Redis through one server, and {three} through all three."
+    )
 
 
 def clean(side: Side) -> float:
@@ -254,7 +269,7 @@ def work(machines: WithClients, side: Side, workers: int, jobs: int, seconds: fl
         before, end = machines.cpu(side), time.monotonic() + seconds
         converse(producer, [request("LPUSH", random.choice(QUEUES[:5]), "job") for _ in range(jobs)])
         while jobs or time.monotonic() < end:
-            if not (ready := poll.poll(SOCKET_SECONDS)):
+            if not (ready := poll.poll(SOCKET_SECONDS if workers else seconds)) and workers:
                 raise BenchError("a worker gets no reply")
             for number, _ in ready:
                 got = clients[number].recv(1 << 16)
@@ -273,6 +288,7 @@ def show_others(job: Job, machines: WithClients, note: str, cases: Sequence[str]
     if "workers" in cases:
         idle = job.seconds(2)
         rows["CPU for a job, µs"] = lambda side: 1e6 * work(machines, side, BUSY_WORKERS, JOBS, 0) / JOBS
+        rows["no workers, % of a core"] = lambda side: 100 * work(machines, side, 0, 0, idle) / idle
         rows[f"{IDLE_WORKERS} idle workers, % of a core"] = lambda side: 100 * work(machines, side, IDLE_WORKERS, 0, idle) / idle
     if rows:
         head(f"cleaning and workers{note}", *(side.name for side in SIDES))
@@ -290,8 +306,8 @@ def prepare() -> None:
             converse(sock, [*(request("SCRIPT", "LOAD", text) for text in SCRIPTS.values()), *sets, *popular])
 
 
-def main(job: Job) -> None:
-    """Prints the tables."""
+def show(job: Job, sentences: list[str]) -> None:
+    """Prints the tables, and adds the sentences about servers without a log."""
     cases, setups = ("pipelines", "popular", "cleaning", "workers"), {"memory": "no", "log": "yes"}
     if set(job.words) - {*cases, *setups}:
         raise BenchError(f"the words are {', '.join([*cases, *setups])}")
@@ -302,13 +318,21 @@ def main(job: Job) -> None:
             network.start_both(job.larder, machines, "--appendonly", setups[setup])
             prepare()
             chosen, note = mixes.chosen(job, cases), ", with a log" if setup == "log" else ""
+            found = [] if note else sentences
             if "pipelines" in chosen:
                 machines.set_delay(FAR)
-                show_pipelines(job, note)
+                found.append(show_pipelines(job, note))
             machines.set_delay(NEAR)
             # Before the popular loads, whose keys the cleaning script would have to scan.
             show_others(job, machines, note, chosen)
             if "popular" in chosen:
-                show_popular(job, note)
+                found.append(show_popular(job, note))
             if ask(ONE.addresses[0], "CONFIG GET colocate")[1]:
                 raise BenchError("a rule has put the keys on one node, so the figures show too little")
+
+
+def main(job: Job) -> Result:
+    """Returns the tables, and a headline."""
+    sentences: list[str] = []
+    text = tables.printed(lambda job: show(job, sentences), job)
+    return Result({"round_trips": text, "headline_round_trips": " ".join(sentences)})

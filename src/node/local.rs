@@ -178,7 +178,10 @@ impl Local {
                 call.server.stats.worker(self.worker).rejected(found.id);
                 return outcome;
             }
-            Outcome::Wait => return outcome,
+            Outcome::Wait => {
+                call.session.in_flight.waited_at |= local.bit;
+                return outcome;
+            }
         };
         // If holding begins later, its first round has all that this reply reveals.
         if more != 0 || was_protected || local.handle.replication.is_holding() {
@@ -263,6 +266,14 @@ impl Local {
         outcome
     }
 
+    /// Tells local nodes that the client's request waits for their locks no longer. They would keep slots free for it.
+    #[cold]
+    fn withdraw(&self, call: &mut Call<'_>) {
+        let bits = std::mem::take(&mut call.session.in_flight.waited_at);
+        let nodes = self.nodes.all().iter().filter(|node| node.bit & bits != 0);
+        nodes.for_each(|node| node.handle.ledger.withdraw(call.session.client.id));
+    }
+
     /// Leaves a request to the coordinator, and notes whether local nodes may execute later ones meanwhile.
     #[inline(always)]
     fn forward(
@@ -271,6 +282,9 @@ impl Local {
         is_remote: bool,
         execute: impl FnOnce(&mut Call<'_>) -> Outcome,
     ) -> Outcome {
+        if call.session.in_flight.waited_at != 0 {
+            self.withdraw(call);
+        }
         let may_be_passed = is_remote
             && self.is_in_turn(call)
             && call.session.caching.is_none()

@@ -30,6 +30,7 @@ pub(crate) fn stats(
         let may_see = |prefix: &str| cx.session.user.permissions.have_key(prefix.as_bytes());
         transactions.worth_a_rule.retain(|it| may_see(&it.prefix));
         transactions.automatic.retain(|it| may_see(&it.prefix));
+        transactions.awaited_keys.retain(|_| cx.session.user.permissions.read_all_keys());
     }
     match cx.server.role {
         _ if cx.session.user.permissions.read_all_keys() => {}

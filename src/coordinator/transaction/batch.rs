@@ -42,14 +42,22 @@ const READS_MAX: usize = 8;
 pub(crate) async fn follow(router: Rc<Router>) {
     loop {
         router.scheduler.due().await;
-        // The rest of a pipeline may be in its socket, and would have to wait for the whole batch.
-        for _ in 0..READS_MAX {
-            if !router.scheduler.take_growth() {
-                break;
-            }
-            tokio::task::yield_now().await;
+        if router.scheduler.take_growth() {
+            let_pipelines_arrive(&router).await;
         }
         router.scheduler.take_batches().into_iter().for_each(|batch| start(&router, batch));
+    }
+}
+
+/// Lets connections read on while they add members. The rest of a pipeline would otherwise wait for a whole batch.
+async fn let_pipelines_arrive(router: &Router) {
+    for _ in 0..READS_MAX {
+        // A connection that has yielded too may run only after this task.
+        tokio::task::yield_now().await;
+        tokio::task::yield_now().await;
+        if !router.scheduler.take_growth() {
+            break;
+        }
     }
 }
 

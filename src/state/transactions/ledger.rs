@@ -302,6 +302,14 @@ impl Ledger {
         Ok(SlotAccess::Locked)
     }
 
+    /// Ends the wait of a client's request, which has taken another way.
+    pub(crate) fn withdraw(&self, client: u64) {
+        self.change(|state| {
+            state.locks.withdraw(client);
+            state.waiting.remove(&client);
+        });
+    }
+
     pub(crate) fn end_turn(&self, client: u64) {
         self.change(|state| state.locks.end_turn(client));
     }

@@ -5,7 +5,8 @@ use super::recovery::{Coordinator, PATIENT_MS, key_sets};
 use super::{Holder, counter, pipeline, three_nodes};
 use crate::cluster::harness::Cluster;
 use crate::cluster::standbys;
-use crate::util::{Conn, Server, Value, ok, wait_for};
+use crate::tools::run_within;
+use crate::util::{Conn, EVENTUALLY, Server, Value, larder, ok, wait_for};
 use serde_json::Value as Json;
 
 /// A cluster whose key `hot` is locked, so that transactions with it pile up.
@@ -15,6 +16,7 @@ struct Jam {
     hot: String,
     holder: Holder,
     conn: Conn,
+    _readers: [Conn; 2],
 }
 
 impl Jam {
@@ -26,7 +28,15 @@ impl Jam {
         let [hot, second, last] = [0, 1, 1].map(|node| keys[node].pop().unwrap());
         prepare(&up, &keys);
         let holder = Holder::start(&up, "", [&hot, &second, &last]);
-        Jam { up, keys, hot, holder, conn }
+        let reads = ["MULTI".to_owned(), format!("GET {hot}"), format!("GET {last}"), "EXEC".to_owned()];
+        // The statistics name a key from its second wait on.
+        let readers = [0, 1].map(|_| up.conn()).map(|mut reader| {
+            reader.send_all(&reads);
+            reader
+        });
+        let mut jam = Jam { up, keys, hot, holder, conn, _readers: readers };
+        wait_for("the key is named", || jam.waits() == 2);
+        jam
     }
 
     /// Sends commands and then an increment of the locked key, in one transaction.
@@ -40,8 +50,8 @@ impl Jam {
     }
 
     fn statistics(&mut self) -> Json {
-        let report: Json = serde_json::from_str(&self.conn.cmd("LARDER STATS").text()).unwrap();
-        find(&report, "awaited_keys").unwrap_or_else(|| panic!("{report:#}")).clone()
+        let report: Json = serde_json::from_str(&self.conn.cmd("LARDER STATS JSON transactions").text()).unwrap();
+        report["transactions"].clone()
     }
 
     /// Returns how many transactions have waited for the locked key.
@@ -59,15 +69,6 @@ impl Jam {
         let batches = counter(&mut self.conn, "transaction_batches") - before - 1;
         (self.up, replies, batches)
     }
-}
-
-/// Returns the object in a report that has a field.
-fn find<'a>(report: &'a Json, field: &str) -> Option<&'a Json> {
-    let fields = report.as_object()?;
-    fields
-        .contains_key(field)
-        .then_some(report)
-        .or_else(|| fields.values().find_map(|it| find(it, field)))
 }
 
 /// Returns the value of the popular key after a transaction.
@@ -94,6 +95,18 @@ fn waiting_transactions_commit_together_in_their_order() {
     let (_, replies, batches) = jam.end(clients);
     assert_eq!(Vec::from_iter(replies.iter().map(turn)), Vec::from_iter(1..=30));
     assert!(batches <= 5, "{batches}");
+}
+
+#[test]
+fn statistics_show_batches_and_awaited_keys() {
+    let mut jam = Jam::new(|up, _| _ = up.conn().cmd("ACL SETUSER other on nopass ~other* +@all"));
+    let command = format!("GET {}", jam.keys[2][0]);
+    let clients = (0..5).map(|_| jam.queue(jam.up.conn(), &command)).collect();
+    let (hot, (up, ..)) = (jam.hot.clone(), jam.end(clients));
+    let shown = run_within(&mut larder(&["stats", &up.addr]), b"", EVENTUALLY).out.replace('\n', " ");
+    assert!(shown.contains("7 at most") && shown.contains(&format!("{hot} (7)")), "{shown}");
+    let seen = pipeline(&mut up.conn(), "AUTH other any;LARDER STATS JSON transactions")[1].text();
+    assert!(seen.contains("largest_batch") && !seen.contains(&format!("\"{hot}\"")), "{seen}");
 }
 
 #[test]

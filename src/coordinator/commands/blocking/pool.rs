@@ -26,6 +26,9 @@ use tokio::sync::Notify;
 
 /// The keys are looked at so long after a client has joined a waiting pool, or after its oldest client has left.
 const CHECK_DELAY: Duration = Duration::from_millis(100);
+/// An empty pool is kept so long, since its workers come back after each job. A new pool would not know at which node to
+/// wait for the pools of other servers, and would begin with a conflict.
+const LINGER: Duration = Duration::from_secs(1);
 
 impl Waiting {
     pub(super) fn taker(&self, has_waited: bool) -> Rc<Taker> {
@@ -119,8 +122,25 @@ impl Waiting {
     }
 }
 
-/// Serves the clients of a pool until none is left.
+/// Serves a pool until it has had no clients for a while.
 async fn serve(router: Rc<Router>, found: Found, name: Bytes, pool: Rc<Pool>) {
+    while pool.prune().is_some() {
+        serve_clients(&router, found, &pool).await;
+        pool.is_armed.set(false);
+        pool.blocked.since.set(None);
+        let end = Instant::now() + LINGER;
+        while pool.prune().is_none() && Instant::now() < end {
+            tokio::select! {
+                () = pool.changed.notified() => {}
+                () = sleep_until(Some(end)) => {}
+            }
+        }
+    }
+    router.pools.borrow_mut().remove(&name);
+}
+
+/// Serves the clients of a pool until none is left.
+async fn serve_clients(router: &Rc<Router>, found: Found, pool: &Pool) {
     let (mut watched, mut is_called, mut refresh_at) = (Vec::new(), false, None);
     let request = &pool.blocked.request;
     while let Some(oldest) = pool.prune() {
@@ -132,18 +152,18 @@ async fn serve(router: Rc<Router>, found: Found, name: Bytes, pool: Rc<Pool>) {
             pool.is_armed.set(pool.is_armed.get() && !is_called);
             let takers = pool.takers.borrow().clone();
             let round = Round {
-                router: &router,
+                router,
                 found,
                 request,
                 takers: RefCell::new(takers.clone()),
-                pool: Some(&pool),
+                pool: Some(pool),
                 watched: &watched,
                 is_called,
             };
             is_called = Box::pin(round.run()).await;
             if !is_called {
                 takers.iter().for_each(|taker| taker.note_checked());
-                watched = register(&router, &pool, watched);
+                watched = register(router, pool, watched);
                 refresh_at = None;
             }
             continue;
@@ -159,7 +179,6 @@ async fn serve(router: Rc<Router>, found: Found, name: Bytes, pool: Rc<Pool>) {
             () = async { Box::pin(sleep(POLL)).await }, if polls => is_called = true,
         }
     }
-    router.pools.borrow_mut().remove(&name);
 }
 
 /// Asks the nodes for a notification about each key, in the turn of the pool's oldest client.

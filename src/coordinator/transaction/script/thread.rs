@@ -17,6 +17,8 @@ use tokio::sync::mpsc;
 
 /// Interval between checks whether a script takes too long.
 const CHECK: Duration = Duration::from_millis(50);
+/// How long each side polls for the other before it sleeps.
+const SPIN_MAX: Duration = Duration::from_micros(40);
 /// For how many checks a script may go on after it was killed, or the server has begun to stop.
 const GRACE: u32 = 20;
 /// How far a script may run ahead, in calls and in their bytes.
@@ -27,6 +29,17 @@ const STOPPING: Error = Error::new("ERR the server is stopping; nothing was exec
 const NO_THREAD: Error = Error::new(
     "BUSY long scripts use all threads of this coordinator. SCRIPT KILL or FUNCTION KILL ends them; nothing was executed",
 );
+
+/// Polls the other side for a moment. A call that the copies answer takes a small part of the time that waking a thread does.
+fn spin<T>(poll: impl Fn() -> Option<T>) -> Option<T> {
+    let began = Instant::now();
+    loop {
+        match poll() {
+            None if began.elapsed() < SPIN_MAX => std::thread::yield_now(),
+            found => return found,
+        }
+    }
+}
 
 /// What a script does next.
 pub(super) enum Event {
@@ -132,6 +145,7 @@ impl Thread {
     /// Replies to a call.
     pub(super) fn answer(&self, reply: Bytes) {
         drop(self.replies.send(reply));
+        spin(|| self.has_event().then_some(()));
     }
 }
 
@@ -150,7 +164,9 @@ impl Host for Relay {
     fn call(&mut self, args: Args<'_>, proto: Proto, reply: &mut Output) -> bool {
         self.ahead = (0, 0);
         let sent = self.events.try_send(Event::Call(args.to_owned(), proto, When::Now)).ok();
-        match sent.and_then(|()| self.replies.recv().ok()) {
+        match sent.and_then(|()| {
+            spin(|| self.replies.try_recv().ok()).or_else(|| self.replies.recv().ok())
+        }) {
             Some(answer) => reply.extend_shared(&answer),
             None => Reply::new(reply, proto).error(&KILLED),
         }

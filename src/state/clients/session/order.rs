@@ -22,6 +22,8 @@ pub(crate) struct InFlight {
     pub(crate) are_queued: bool,
     /// The current request has waited, as the links could not keep its order. In a batch, the next ones will not.
     pub(crate) prefers_batch: bool,
+    /// The bits of the local nodes at which a request has waited, possibly for locks.
+    pub(crate) waited_at: u8,
     /// So many have taken links of a higher class than they need.
     pub(crate) raised: u16,
 }

@@ -188,6 +188,10 @@ impl Locks {
         self.requests.iter().any(|request| request.id == client && request.woken_ms.is_some())
     }
 
+    pub(super) fn withdraw(&mut self, client: u64) {
+        self.requests.retain(|request| request.id != client);
+    }
+
     pub(super) fn end_turn(&mut self, client: u64) {
         self.requests.retain(|request| request.id != client || request.woken_ms.is_none());
     }
