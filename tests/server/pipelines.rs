@@ -17,6 +17,12 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin", "it may block"),
     ("fcall fcall_ro", "a repeated attempt would change the variables of its library twice"),
     ("leaseget leaseset leasedrop", "a fill lease exists only at its node"),
+    ("pfdebug", "it is an administrator's command"),
+    ("sort sort_ro", "it may read keys that it does not name"),
+    (
+        "xread xreadgroup",
+        "streams on several nodes are not copied: their layout and ids depend on their node",
+    ),
     ("watch", "it needs a connection of its own to the node"),
 ];
 /// Other commands without keys are about the session, a server or all keys.

@@ -28,7 +28,8 @@ impl Jam {
         let [hot, second, last] = [0, 1, 1].map(|node| keys[node].pop().unwrap());
         prepare(&up, &keys);
         let holder = Holder::start(&up, "", [&hot, &second, &last]);
-        let reads = ["MULTI".to_owned(), format!("GET {hot}"), format!("GET {last}"), "EXEC".to_owned()];
+        let reads =
+            ["MULTI".to_owned(), format!("GET {hot}"), format!("GET {last}"), "EXEC".to_owned()];
         // The statistics name a key from its second wait on.
         let readers = [0, 1].map(|_| up.conn()).map(|mut reader| {
             reader.send_all(&reads);
@@ -50,7 +51,8 @@ impl Jam {
     }
 
     fn statistics(&mut self) -> Json {
-        let report: Json = serde_json::from_str(&self.conn.cmd("LARDER STATS JSON transactions").text()).unwrap();
+        let report: Json =
+            serde_json::from_str(&self.conn.cmd("LARDER STATS JSON transactions").text()).unwrap();
         report["transactions"].clone()
     }
 
@@ -103,7 +105,8 @@ fn statistics_show_batches_and_awaited_keys() {
     let command = format!("GET {}", jam.keys[2][0]);
     let clients = (0..5).map(|_| jam.queue(jam.up.conn(), &command)).collect();
     let (hot, (up, ..)) = (jam.hot.clone(), jam.end(clients));
-    let shown = run_within(&mut larder(&["stats", &up.addr]), b"", EVENTUALLY).out.replace('\n', " ");
+    let shown =
+        run_within(&mut larder(&["stats", &up.addr]), b"", EVENTUALLY).out.replace('\n', " ");
     assert!(shown.contains("7 at most") && shown.contains(&format!("{hot} (7)")), "{shown}");
     let seen = pipeline(&mut up.conn(), "AUTH other any;LARDER STATS JSON transactions")[1].text();
     assert!(seen.contains("largest_batch") && !seen.contains(&format!("\"{hot}\"")), "{seen}");
@@ -222,11 +225,13 @@ fn a_dead_node_fails_only_the_members_that_need_it() {
 
 #[test]
 fn a_huge_reply_does_not_drop_the_kept_replies_of_the_others() {
-    let cluster = standbys::start(2);
+    let mut cluster = Cluster::start(2);
     let [keys] = key_sets(&cluster);
     let huge = format!("{{{}}}huge", keys[0]);
     cluster.conn().cmd(&format!("SETRANGE {huge} 20000000 v"));
     let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
+    (0..2).for_each(|_| _ = standbys::add_standby(&mut cluster, &[]));
+    standbys::wait_in_sync(&cluster, 2);
     let id = coordinator.write(&keys, 0, &[]);
     // The last two bytes of a mode are the position of a later member.
     for (mode, command) in [(&b"\0\x02\0"[..], "GET"), (b"\0\x02\0\x01\0", "STRLEN")] {

@@ -60,6 +60,12 @@ struct KeyCopy {
     fetched: Option<Bytes>,
 }
 
+impl KeyCopy {
+    fn forget(&mut self) {
+        (self.value, self.fetched) = (Value::Unknown, None);
+    }
+}
+
 /// What commands see at a node.
 struct Conditions {
     unix_ms: u64,
@@ -127,7 +133,7 @@ impl Copies {
 
     fn drop_all(&mut self) {
         let all = self.by_db.values_mut().flat_map(HashMap::values_mut);
-        all.for_each(|it| (it.value, it.fetched) = (Value::Unknown, None));
+        all.for_each(KeyCopy::forget);
     }
 
     /// Executes a command on the copies, if they can answer it. Otherwise drops those that the command may change.
@@ -145,8 +151,13 @@ impl Copies {
         keys.sort_unstable();
         keys.dedup();
         let reply = self.time_for(found, db, &keys).map(|node| self.run(node, &keys, args, mode));
-        if writes && (row.lock.is_whole() || row.has(flag::NAMES_DB)) {
+        if writes && row.lock.is_whole() {
             self.drop_all();
+        } else if row.has(flag::NAMES_DB) {
+            for copies in self.by_db.values_mut() {
+                keys.iter()
+                    .for_each(|&key| copies.get_mut(key).into_iter().for_each(KeyCopy::forget));
+            }
         }
         for key in keys.iter().filter(|_| writes) {
             let Some(copy) = self.get_mut(db, key) else { continue };
