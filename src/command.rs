@@ -7,6 +7,7 @@ mod clients;
 mod cluster;
 mod columns;
 mod compat;
+pub(crate) mod confinement;
 mod connection;
 mod databases;
 mod dump;

@@ -30,7 +30,7 @@ mod tests {
     proptest! {
         /// Tags are found at any position.
         #[test]
-        fn tags_are_found(key in "[a{}xy]{0,30}") {
+        fn tags_are_found(key in "[a{}xy]{0,30}|[ab]{0,70}[{][ab]{0,9}[}][ab]{0,9}") {
             let found = key.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
             let hashed = found.map(|(tag, _)| tag).filter(|tag| !tag.is_empty()).unwrap_or(&key);
             prop_assert_eq!(slot_of(key.as_bytes()), crc16(hashed.as_bytes()) % SLOTS as u16);

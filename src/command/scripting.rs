@@ -2,7 +2,6 @@
 
 mod attempt;
 mod caller;
-pub(crate) mod confinement;
 mod engines;
 pub(super) mod functions;
 pub(crate) mod libraries;

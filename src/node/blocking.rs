@@ -182,10 +182,11 @@ fn is_served_here(server: &Server, key: &[u8]) -> bool {
 }
 
 /// Locks a further key of a blocked request without waiting. Returns whether it may be used.
-fn try_use(node: &NodeHandle, keyspace: &mut Keyspace<'_>, key: &[u8]) -> bool {
+fn try_use(node: &NodeHandle, keyspace: &mut Keyspace<'_>, key: &[u8], batch: Option<u64>) -> bool {
     is_served_here(&node.server, key)
         && keyspace.try_include(key)
-        && !node.ledger.is_locked(slot_of(key))
+        && (!node.ledger.is_locked(slot_of(key))
+            || batch.is_some_and(|id| node.ledger.is_locked_by(slot_of(key), id)))
 }
 
 impl Node {
@@ -304,7 +305,7 @@ fn reduce<'r>(
             _ => entry_after(request.id(number)),
         };
         let key = request.key(number);
-        (number == written || try_use(node, keyspace, key))
+        (number == written || try_use(node, keyspace, key, None))
             && awaited.is_some_and(|one| one.clients(keyspace, key) > 0)
     };
     if !has_news(&written) {
@@ -326,6 +327,11 @@ pub(super) fn finish(node: &NodeHandle, cx: &mut Context<'_, '_>) {
 
 /// Serves the requests that are blocked on ready keys, in order of arrival.
 pub(super) fn serve(node: &NodeHandle, cx: &mut Context<'_, '_>) {
+    serve_within(node, cx, None);
+}
+
+/// Does the same between two members of a `batch`, whose locks must not keep BLMOVE from its target.
+pub(super) fn serve_within(node: &NodeHandle, cx: &mut Context<'_, '_>, batch: Option<u64>) {
     let (server, db) = (cx.server, cx.keyspace.db);
     let mut ready = VecDeque::from(std::mem::take(&mut cx.ready));
     // The following changes are made for other clients.
@@ -371,7 +377,7 @@ pub(super) fn serve(node: &NodeHandle, cx: &mut Context<'_, '_>) {
             let mut keys = found.row.keys.positions(args).map(|at| args.at(at));
             let is_usable = is_served_here(server, &key)
                 && !(is_delegated && server.waiters.is_behind_notices(&position, elements))
-                && keys.all(|other| *other == *key || try_use(node, keyspace, other));
+                && keys.all(|other| *other == *key || try_use(node, keyspace, other, batch));
             let Some(permission) = is_usable.then(|| permission(server, &waiter)).flatten() else {
                 // The requests that compete with it are served after its retry.
                 let holds_up = waiter.ticket.defer() && found.row.has(flag::WRITE);

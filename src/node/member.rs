@@ -107,7 +107,7 @@ impl Member {
     /// # Errors
     ///
     /// As [`Member::admit`].
-    #[inline]
+    #[inline(always)]
     pub(super) fn admit_slot<'a>(
         &'a self,
         guard: &mut LeaseGuard<'a>,
@@ -266,6 +266,7 @@ impl Member {
         Err(if is_apart { Error::CROSS_SLOT } else { error })
     }
 
+    #[inline(always)]
     fn check_slot<'a>(
         &'a self,
         fences: &'a Fences,

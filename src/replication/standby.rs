@@ -7,6 +7,7 @@
 
 mod backlog;
 mod frames;
+mod in_flight;
 mod line;
 mod window;
 
@@ -21,7 +22,8 @@ use crate::state::durability::replication::{Keeper, Kind, Outflow, Phase, Verdic
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
 use anyhow::{Result, bail};
-use backlog::{Backlog, Claim, Receipt};
+use backlog::{Backlog, Claim};
+use in_flight::Receipt;
 use line::{Line, Offer, Start};
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -30,7 +30,7 @@ const WITHOUT_INDEX: [Content; 12] = [
     Content { setup: "PING", write: "RPUSH @ % % %" },
     Content { setup: "PING", write: "SADD @ % % %" },
     Content { setup: "PING", write: "ZADD @ 1 % 2 %" },
-    Content { setup: "PING", write: "XADD @ * f %; XGROUP CREATE @ g 0" },
+    Content { setup: "PING", write: "XADD @ * f %; XGROUP CREATE @ g 0 MKSTREAM" },
     Content { setup: "PING", write: r#"JSON.SET @ $ '{"a":"%","b":"%"}'"# },
     Content { setup: "PING", write: "BF.RESERVE @ 0.01 200" },
     Content { setup: "CLIENT TRACKING ON NOLOOP", write: "SET @ %%; EXPIRE @ 9000; STRLEN @" },

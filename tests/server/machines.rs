@@ -171,21 +171,7 @@ fn the_latest_release_is_replaced_under_writes() {
     for at in 0..3 {
         assert!(servers[at].terminate().success(), "{}", servers[at].stderr());
         servers[at] = site.machine(at + 1, FLAGS).ready();
-        for of in &super::types::TYPES {
-            let refusal = servers[at].conn().cmd(&of.create("new", 100)).text();
-            assert!(refusal.contains("larder cluster upgrade"), "{refusal}");
-        }
         if at == 2 {
-            let payload = r#""\x07\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x017\x00\x0f\x00\x00\x00\x00\x00\x00\x00\x00\x00""#;
-            for line in [
-                format!("RESTORE new 0 {payload}"),
-                super::types::script(&["BF.ADD new 1".to_owned()]),
-            ] {
-                assert!(
-                    servers[0].conn().cmd(&line).text().contains("larder cluster upgrade"),
-                    "{line}"
-                );
-            }
             site.wait_status(1, |status| {
                 status["warnings"].to_string().contains("feature level 4")
             });
@@ -193,6 +179,8 @@ fn the_latest_release_is_replaced_under_writes() {
         }
         site.wait_even(&[1, 2, 3]);
         writers.wait_progress();
+        // Transactions, scripts and blocked clients, whose coordinator and nodes have different releases.
+        super::failovers::Clients::start(&site, &[1, 2, 3]).check(&servers);
         for mut conn in servers.iter().map(Server::conn) {
             assert_stored(&mut conn, 1000);
             assert_eq!(setting(&mut conn, "slowlog-max-len"), "7");

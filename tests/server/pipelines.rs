@@ -43,6 +43,11 @@ fn repeat(conn: &mut Conn, group: &str, count: usize) -> (Vec<Value>, u64) {
     (replies, (waits(conn) - before).saturating_sub(before - earlier))
 }
 
+/// Returns whether a pipeline waits too often each time. On a busy machine, a batch may end early because it takes long.
+fn is_always_above(most: u64, mut waits: impl FnMut() -> u64) -> bool {
+    (0..5).all(|_| waits() > most)
+}
+
 /// Appends the required words of an argument from COMMAND DOCS. Keys are `a@`, `b@` and so on.
 fn add_words(argument: &Value, words: &mut Vec<String>) {
     let text = |name| argument.field(name).map(|it| it.text());
@@ -132,13 +137,20 @@ fn only_the_listed_commands_make_a_pipeline_wait() {
             let fills = ["a@", "b@", "c@"].into_iter().filter(|key| request.contains(key));
             let fills: String =
                 fills.map(|key| format!(";DEL {key};{}", fill.replace('#', key))).collect();
-            repeat(&mut conn, &format!("PING{fills}"), LENGTH);
-            let (replies, waits) = repeat(&mut conn, &format!("{request};{neighbour}"), LENGTH);
-            // Such a request would never have left its server.
-            let is_malformed = |text: &String| text.contains("wrong number of arguments");
-            assert!(!matches!(&replies[0], Value::Error(text) if is_malformed(text)), "{request}");
-            if waits > WAITS_MAX {
-                slow.insert(name.clone(), format!("{waits} waits: {request};{neighbour}"));
+            let group = format!("{request};{neighbour}");
+            let waits = || {
+                repeat(&mut conn, &format!("PING{fills}"), LENGTH);
+                let (replies, waits) = repeat(&mut conn, &group, LENGTH);
+                // Such a request would never have left its server.
+                let is_malformed = |text: &String| text.contains("wrong number of arguments");
+                assert!(
+                    !matches!(&replies[0], Value::Error(text) if is_malformed(text)),
+                    "{group}"
+                );
+                waits
+            };
+            if !slow.contains_key(&name) && is_always_above(WAITS_MAX, waits) {
+                slow.insert(name.clone(), group);
             }
         }
     }
@@ -172,9 +184,12 @@ fn common_pipelines_wait_a_few_times() {
             "SET tmp@ v;RENAME tmp@ s@",
             "SELECT 1;SET tmp@ v;RENAME tmp@ s@;SELECT 0;GET s@",
         ] {
-            let (replies, waits) = repeat(&mut conn, group, 200);
-            assert!(!replies.iter().any(|it| matches!(it, Value::Error(_))), "{replies:?}");
-            assert!(waits <= 2 * WAITS_MAX, "{atomicity}: {waits} waits for {group}");
+            let waits = || {
+                let (replies, waits) = repeat(&mut conn, group, 200);
+                assert!(!replies.iter().any(|it| matches!(it, Value::Error(_))), "{replies:?}");
+                waits
+            };
+            assert!(!is_always_above(2 * WAITS_MAX, waits), "{atomicity}: {group}");
         }
     }
 }

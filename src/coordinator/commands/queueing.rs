@@ -1,7 +1,7 @@
 //! Decides which requests go into the worker's queue of transactions (`coordinator/router/scheduler.rs`), and adds them.
 
 use crate::cluster::slot_of;
-use crate::command::scripting::confinement::is_confined;
+use crate::command::confinement::is_confined;
 use crate::command::{Action, Found, Route, Runner, Runs, flag, queued, script_named};
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::gather::Caller;

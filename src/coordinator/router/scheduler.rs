@@ -341,6 +341,13 @@ impl Scheduler {
         }
     }
 
+    /// Doubles the batches of the members that were put back. One slow member must not keep a whole pipeline in small ones.
+    pub(crate) fn widen(&self) {
+        let waiting = &mut self.state.borrow_mut().waiting;
+        let limited = waiting.iter_mut().take(MEMBERS_MAX);
+        limited.for_each(|it| it.company_max = MEMBERS_MAX.min(2 * it.company_max));
+    }
+
     /// Forms a batch anew, with the members that have come since. Returns other batches that may start now.
     pub(crate) fn enlarge(&self, batch: &mut Batch) -> Vec<Batch> {
         // Without its claims, or with unread replies, its first member might have to wait.

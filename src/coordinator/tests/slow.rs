@@ -17,7 +17,7 @@ fn a_slow_command_keeps_nobody_else_waiting() {
     fake.holds_keys.store(true, SeqCst);
     let (mut slow, mut other) = (bench.client(), bench.client());
     assert_eq!(slow.ask("SET k 0"), "+OK");
-    // Later requests of the client wait for KEYS, which must not see their effects.
+    // Later requests of the client follow KEYS on its link, since it must not see their effects.
     slow.send(&["KEYS *", "SET k 1", "GET k"]);
     let began = Instant::now();
     while began.elapsed() < PATIENCE * 3 {
@@ -30,7 +30,7 @@ fn a_slow_command_keeps_nobody_else_waiting() {
     assert_eq!([slow.reply(), slow.reply(), slow.reply()], ["*0", "+OK", "$1 1"]);
     let (fast, apart) = (fake.link(0).log(), fake.link(1).log());
     assert!(fast.contains(&"GET k".to_owned()) && !fast.contains(&"KEYS *".to_owned()));
-    assert!(apart.contains(&"KEYS *".to_owned()) && !apart.contains(&"GET k".to_owned()));
+    assert!(apart.contains(&"KEYS *".to_owned()) && apart.contains(&"SET k 1".to_owned()));
     let position_of = |start: &str| apart.iter().position(|line| line.starts_with(start));
     assert!(
         position_of("LARDER EPOCH ").is_some_and(|epoch| Some(epoch) < position_of("KEYS *")),

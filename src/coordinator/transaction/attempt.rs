@@ -309,7 +309,7 @@ impl Attempt {
     }
 
     /// Returns whether all nodes of a member have confirmed the commit.
-    pub(super) fn is_confirmed(&self, member: usize) -> bool {
+    pub(crate) fn is_confirmed(&self, member: usize) -> bool {
         !self.shares[member].participants.iter().any(|it| self.unconfirmed.contains(it))
     }
 
@@ -649,7 +649,7 @@ impl Attempt {
     }
 
     /// Does the same, but also succeeds if only some participants confirm. The others get empty replies.
-    pub(super) async fn commit_batch(&mut self) -> Result<Vec<Bytes>, Halt> {
+    pub(crate) async fn commit_batch(&mut self) -> Result<Vec<Bytes>, Halt> {
         self.prepare().await?;
         self.share_time().await?;
         let bytes_max = match self.router.server().config.clients_limit() {

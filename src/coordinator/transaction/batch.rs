@@ -164,9 +164,13 @@ impl Run {
             );
             answers.push(submit(attempt, member, self.batch.members.len() > 1).await?);
         }
+        let is_whole = answers.len() == self.batch.members.len();
         scheduler.put_back(&mut self.batch, answers.len(), 2 * answers.len());
         attempt.prepare().await?;
         self.check_clients()?;
+        if is_whole {
+            scheduler.widen();
+        }
         // The next batch asks for its locks directly behind this commit.
         scheduler.contested.set(attempt.contested());
         scheduler.release_slots(&mut self.batch);

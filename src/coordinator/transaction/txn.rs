@@ -124,7 +124,7 @@ impl Txn {
     }
 
     /// Returns the failure of a request whose commit is not confirmed.
-    pub(super) fn in_doubt() -> Failure {
+    pub(crate) fn in_doubt() -> Failure {
         let why = "a node did not confirm the commit, which takes effect on all remaining nodes or on none";
         Failure::MayHaveRun(why.to_owned())
     }

@@ -148,7 +148,7 @@ pub(super) fn apply(
         if std::mem::replace(&mut member, step.member) != step.member {
             member_start = reply.out.len();
             if !cx.ready.is_empty() && !work.is_read && has_lease() {
-                blocking::serve(node, &mut cx);
+                blocking::serve_within(node, &mut cx, Some(id));
             }
         }
         if at == work.drafted {

@@ -1,7 +1,8 @@
 //! What an owner has for its standby and is not known to have arrived. It outlasts a stream that fails, so that the next
 //! one need not fill the standby again.
 
-use super::frames::{Frames, Offset};
+use super::frames::Offset;
+use super::in_flight::{InFlight, Receipt, Round, Sent, WRITE_BYTES};
 use super::line::Line;
 use crate::config::Setting;
 use crate::journal::Reader;
@@ -13,75 +14,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-/// Frames are written when they have this many bytes.
-const WRITE_BYTES: usize = 128 << 10;
-/// Between rounds, their buffer shrinks to this many bytes if it has four times as many.
-const KEPT_BYTES_MAX: usize = 4 << 20;
 /// Interval at which a backlog that has overflowed is noticed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 fn size(server: &Server) -> usize {
     server.config.text_of(Setting::ReplBacklogSize).parse().unwrap_or(usize::MAX)
-}
-
-/// What the owner records when the standby has applied a round.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Receipt {
-    /// Its number among the rounds for which output waits.
-    pub(super) round: u64,
-    /// The number of the store's changes, if the owner has halted.
-    pub(super) changes: Option<u64>,
-    /// How far the walk has come.
-    pub(super) visited: u64,
-}
-
-#[derive(Default)]
-struct Round {
-    frames: Frames,
-    /// Some of its frames were dropped.
-    has_gap: bool,
-    /// Where its records end, once the round has. The standby may have applied it then.
-    records_end: Option<usize>,
-}
-
-/// A round that is written.
-pub(super) struct Sent {
-    pub(super) receipt: Receipt,
-    pub(super) at: Instant,
-}
-
-/// The rounds that are on their way.
-pub(super) struct InFlight {
-    /// What the standby has before the first of them.
-    pub(super) confirmed: Position,
-    rounds: VecDeque<(Round, Sent)>,
-    /// Buffers of confirmed rounds.
-    spare: Vec<Frames>,
-}
-
-impl InFlight {
-    pub(super) fn count(&self) -> usize {
-        self.rounds.len()
-    }
-
-    fn bytes(&self) -> usize {
-        self.rounds.iter().map(|(round, _)| round.frames.len()).sum()
-    }
-
-    /// Drops the oldest round, which the standby has applied.
-    pub(super) fn confirm(&mut self) -> Option<Sent> {
-        let (Round { mut frames, .. }, sent) = self.rounds.pop_front()?;
-        self.confirmed.rounds += 1;
-        // The next round is likely as large, and fresh memory costs more than filling it.
-        let kept = (4 * frames.encoded.len()).clamp(4 * WRITE_BYTES, KEPT_BYTES_MAX);
-        frames.clear();
-        if frames.encoded.capacity() > 4 * kept {
-            frames.encoded.shrink_to(kept);
-        }
-        self.spare.retain(|it| it.encoded.capacity() <= WRITE_BYTES);
-        self.spare.push(frames);
-        Some(sent)
-    }
 }
 
 /// The changes since the last round that the standby has confirmed.

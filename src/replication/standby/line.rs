@@ -1,6 +1,6 @@
 //! The connection of an owner to its standby, which fails if the standby makes no progress.
 
-use super::backlog::{InFlight, Receipt, Sent};
+use super::in_flight::{InFlight, Receipt, Sent};
 use super::window::Window;
 use crate::cluster;
 use crate::config::Setting;

@@ -275,6 +275,10 @@ impl Ledger {
         self.is_in_use() && self.state.lock().locks.holders.has(slot)
     }
 
+    pub(crate) fn is_locked_by(&self, slot: u16, id: u64) -> bool {
+        self.state.lock().locks.holders.find(&Slots::from_iter([slot]), |it| it == id).is_some()
+    }
+
     /// Returns whether any slot is locked. The caller must hold all shards.
     pub(crate) fn is_any_locked(&self) -> bool {
         self.is_in_use() && self.state.lock().locks.holders.find(&Slots::All, |_| true).is_some()

@@ -194,13 +194,14 @@ fn a_member_does_not_pop_what_a_blocked_client_is_owed() {
     let (list, beside, far) = (&near[0], &near[1], &far[0]);
     let in_script = format!("EVAL 'return redis.call(\"LPOP\", KEYS[1])' 2 {list} {far}");
     let in_exec = format!("MULTI;INCR {far};LPOP {list};EXEC");
-    for request in [format!("BLPOP {list} 0"), format!("BLPOP {beside} {list} 0")] {
+    let moving = format!("BLMOVE {list} {{{list}}}active LEFT LEFT 0");
+    for request in [format!("BLPOP {list} 0"), format!("BLPOP {beside} {list} 0"), moving] {
         for pop in [&format!("LPOP {list}"), &in_exec, &in_script] {
             let (mut blocked, _) = block(&up, &request);
             let push = format!("MULTI;RPUSH {list} owed spare;INCR {far};EXEC");
             let replies = pipeline(&mut up.conn(), &format!("{push};{pop}"));
             assert_eq!(flat(replies.last().unwrap()).trim(), "spare", "{pop}");
-            assert_eq!(flat(&blocked.read()), format!("{list} owed"));
+            assert!(flat(&blocked.read()).ends_with("owed"), "{request}");
         }
     }
 }

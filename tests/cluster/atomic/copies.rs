@@ -45,6 +45,18 @@ fn copies_have_the_ttls_and_the_encodings_of_their_node() {
     assert_eq!(encoding.text(), "hashtable");
 }
 
+/// WATCH keeps the transaction out of a batch, so its copies are fetched after its first command.
+#[test]
+fn a_script_and_the_commands_before_it_have_one_time() {
+    let (up, [a, b, _]) = three_nodes(&[], 1);
+    let (mut conn, key, other) = (up.conn(), &a[0], &b[0]);
+    let script = format!("EVAL 'return redis.call(\"GET\", KEYS[1])' 2 {key} {other}");
+    for _ in 0..500 {
+        let all = format!("WATCH {other};MULTI;SET {key} 5 PX 1;{script};EXEC");
+        assert_eq!(pipeline(&mut conn, &all)[4].items()[1], Value::Bulk(b"5".into()));
+    }
+}
+
 #[test]
 fn a_write_that_cannot_be_repeated_drops_the_copy() {
     let (up, [a, b, c]) = three_nodes(&[], 1);

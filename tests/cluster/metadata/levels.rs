@@ -74,3 +74,17 @@ fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
         assert_eq!(old.overview()["epoch"], 0);
     }
 }
+
+#[test]
+fn types_of_a_higher_level_are_refused_on_every_way() {
+    let home = Home::new();
+    let authority = home.coordinator_at_level_1();
+    let nodes = vec![home.node(&[&authority.control], &[])];
+    let cluster = Cluster { home, coordinators: vec![authority], nodes };
+    cluster.wait_settled(1);
+    let payload = r#""\x07\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x017\x00\x0f\x00\x00\x00\x00\x00\x00\x00\x00\x00""#;
+    let script = "EVAL 'return redis.call(\"BF.ADD\", \"new\", 1)' 0";
+    for line in ["JSON.SET new $ 1", "BF.ADD new 1", &format!("RESTORE new 0 {payload}"), script] {
+        assert!(cluster.conn().cmd(line).text().contains("larder cluster upgrade"), "{line}");
+    }
+}

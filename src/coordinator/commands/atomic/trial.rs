@@ -2,11 +2,11 @@
 //! (`command/scripting/trial.rs`).
 //!
 //! Nothing may overtake a script that can still be returned. So only scripts that directly follow it on its link are
-//! sent meanwhile, which the node returns with it. A confined script (`command/scripting/confinement.rs`) is never returned,
+//! sent meanwhile, which the node returns with it. A confined script (`command/confinement.rs`) is never returned,
 //! so it keeps its order as a plain command does.
 
 use crate::cluster::slot_of;
-use crate::command::scripting::confinement::is_confined;
+use crate::command::confinement::is_confined;
 use crate::command::scripting::trial::{NEEDS_OTHERS, SKIPPED};
 use crate::command::{Found, Runs, script_named};
 use crate::coordinator::Coordinator;

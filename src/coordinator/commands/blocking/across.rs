@@ -184,16 +184,27 @@ impl Round<'_> {
             origins.push(submit(attempt, (self.found, pop.args()), mode, When::AtCommit).await?);
         }
         let mut is_used = Vec::from_iter(stocks.iter().map(|it| it.elements == 0));
-        let mut has_more = pops.len() == most && left.iter().any(|&count| count > 0);
+        // Without batches, a node only says whether a key has any element.
+        let may_be_left = !has_batches
+            || stocks.iter().any(|it| it.is_other)
+            || left.iter().any(|&count| count > 0);
+        let is_unserved = |it: &Rc<Taker>| it.is_waiting() && !it.is_assigned.get();
+        let mut has_more =
+            may_be_left && !pops.is_empty() && self.takers.borrow().iter().any(is_unserved);
         if !pops.is_empty() {
             attempt.prepare().await?;
             if !pops.iter().all(|it| it.taker.is_waiting()) {
                 self.release();
                 return Ok(true);
             }
-            let replies = NodeReplies::new(attempt.commit().await?);
-            for (Pop { taker, key }, origin) in pops.into_iter().zip(origins) {
-                let reply = origin.reply_from(taker.proto, &replies);
+            let replies = NodeReplies::new(attempt.commit_batch().await?);
+            for (position, (Pop { taker, key }, origin)) in
+                pops.into_iter().zip(origins).enumerate()
+            {
+                let reply = match attempt.is_confirmed(position) && replies.has(&origin) {
+                    true => origin.reply_from(taker.proto, &replies),
+                    false => Txn::in_doubt().encode(),
+                };
                 is_used[key] |= !reply.starts_with(b"-") && !puts_back(self.found, request.args());
                 // An earlier client may have popped several elements.
                 match is_nothing(&reply) {
@@ -219,6 +230,10 @@ impl Round<'_> {
         for taker in self.takers.borrow().iter().filter(|it| it.is_waiting()) {
             key += left[key..].iter().take_while(|&&count| count == 0).count();
             if !taker.is_checked.get() && other.is_some_and(|other| other < key) {
+                if !pops.is_empty() {
+                    // If those pops are aborted, this client gets an element instead.
+                    break;
+                }
                 taker.answer(encode_error(&Error::WRONG_TYPE));
             } else if key < left.len() && pops.len() < most {
                 let (server, client) = (self.router.server(), &taker.client);

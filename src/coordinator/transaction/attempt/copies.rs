@@ -302,7 +302,9 @@ impl Attempt {
         keys.dedup();
         keys.truncate(FETCHED_MAX);
         self.lock(keys.iter().map(|(_, key)| slot_of(key)).collect()).await?;
-        let has_time = self.time.is_some();
+        // A fetch makes the node draft the earlier commands, so the time must not be advanced after it.
+        let has_time =
+            self.time.is_some() || self.writes || self.participants.iter().any(|it| it.queued > 0);
         if has_time {
             self.share_time().await?;
         }
