@@ -53,7 +53,7 @@ pub(crate) use admin::saving::can_save;
 pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 #[cfg(test)]
 pub(crate) use admin::voters::voter_order;
-pub(crate) use cluster::slot_is_moving;
+pub(crate) use cluster::{is_used_as_replica, slot_is_moving};
 pub(crate) use columns::{Across, Action, Outage, Runner, SearchCommand};
 pub use compat::*;
 pub(crate) use connection::names_user;

@@ -37,6 +37,10 @@ pub(crate) enum Feature {
     Search,
     /// Several requests commit as one transaction, and transactions read from copies of their keys.
     Batches,
+    /// Standbys get the messages of subscribers, which thus outlast a failover.
+    MessageBacklogs,
+    /// Streams and append-only files record which keys are read.
+    RecordedUses,
 }
 
 impl Feature {
@@ -49,7 +53,7 @@ impl Feature {
             Terms | AppendOnlyFiles | ColocationChanges => 2,
             CompletionRecords | VoterPlacement | SparseRegistry => 3,
             Documents | BloomFilters | Search => 3,
-            Batches => 4,
+            Batches | MessageBacklogs | RecordedUses => 4,
         }
     }
 

@@ -14,7 +14,7 @@ mod receiver;
 mod record;
 mod rounds;
 
-pub(crate) use reader::{Backlog, Overflow, Reader};
+pub(crate) use reader::{Backlog, Overflow, Reader, STALE_MS};
 pub(crate) use receiver::{Applied, Receiver, shifted};
 pub(crate) use record::{Damaged, Edit, Key, Metadata, Record, Records};
 pub(crate) use rounds::{ROUNDS_IN_FLIGHT_MAX, Rounds};

@@ -11,6 +11,7 @@ use super::ports::{Port, Ports};
 use super::protocol::proof::Secret;
 use super::protocol::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
 use super::slots::SlotTable;
+use super::status::delays::RoundTrips;
 use super::status::leavers::Leavers;
 use super::status::machines::{Card, Register};
 use super::status::outages::Outages;
@@ -129,6 +130,7 @@ pub struct ClusterHandle {
     /// This server is out of service, and about to close the connections of its clients.
     pub(crate) is_dismissing: AtomicBool,
     pub(crate) outages: Outages,
+    pub(crate) round_trips: RoundTrips,
     orders: mpsc::Sender<Order>,
     errands: Mutex<BTreeSet<Errand>>,
     has_errands: Notify,
@@ -186,6 +188,7 @@ impl ClusterHandle {
             is_halted: AtomicBool::new(false),
             lacks_quorum: AtomicBool::new(false),
             is_withdrawn: AtomicBool::new(false),
+            round_trips: RoundTrips::default(),
             is_dismissing: AtomicBool::new(false),
             is_draining: AtomicBool::new(false),
             lost_keys: AtomicU64::new(0),
@@ -389,6 +392,7 @@ impl ClusterHandle {
         let register = self.register.lock().clone();
         let withdrawn = status.members.iter().filter(|it| register.withdrawn.contains(&it.id));
         warnings.extend(Warning::of_withdrawn(withdrawn.map(|it| &*it.address).collect()));
+        warnings.extend(register.slow.iter().map(|machine| Warning::of_slow_machine(machine)));
         let profiles = self.profiles.lock();
         warnings.extend(protection::warnings(&view, &profiles));
         let up = status.members.iter().filter(|member| member.state != MemberState::Down);

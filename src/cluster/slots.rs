@@ -47,7 +47,34 @@ pub struct SlotTable {
     owners: Box<[u16]>,
     /// When each slot last changed its owner.
     slots: SlotRuns<Slot>,
+    /// The same by the numbers of the members, which a takeover does not change.
+    by_number: SlotRuns<Slot>,
     annex: Option<Box<Annex>>,
+}
+
+/// The owners of the slots in two tables.
+pub(crate) struct Moves<'a> {
+    now: &'a SlotRuns<Slot>,
+    then: &'a SlotRuns<Slot>,
+    /// That of the older table.
+    epoch: Epoch,
+}
+
+impl Moves<'_> {
+    pub(crate) fn has_moved(&self, slot: u16) -> bool {
+        self.now.get(slot).since != self.then.get(slot).since
+    }
+
+    pub(crate) fn has_new_owners(&self) -> bool {
+        self.now.iter().any(|(_, slot)| slot.owner.is_some() && slot.since > self.epoch)
+    }
+
+    /// Returns whether a slot may have had an owner that neither table shows.
+    pub(crate) fn are_hidden(&self) -> bool {
+        self.now.iter().any(|(run, now)| {
+            self.then.within(run).any(|(_, then)| ![now.since, now.after].contains(&then.since))
+        })
+    }
 }
 
 impl SlotTable {
@@ -75,6 +102,7 @@ impl SlotTable {
             addresses: nodes,
             annex: None,
             slots: ClusterTable::default().slots,
+            by_number: ClusterTable::default().slots,
             owners,
         })
     }
@@ -106,6 +134,7 @@ impl SlotTable {
             owners: [owner; SLOTS].into(),
             annex: None,
             slots: ClusterTable::default().slots,
+            by_number: ClusterTable::default().slots,
         }
     }
 
@@ -168,6 +197,7 @@ impl SlotTable {
         SlotTable {
             epoch: table.epoch,
             slots,
+            by_number: table.slots.clone(),
             annex: table.annex.clone(),
             nodes: members.iter().map(node).collect(),
             addresses: members.iter().map(|(_, member)| member.address.clone()).collect(),
@@ -213,21 +243,38 @@ impl SlotTable {
         self.stream(self.nodes[index].number).is_some_and(|stream| stream.is_in_sync)
     }
 
+    /// Returns the position of the node that serves a slot, or will go on serving it after a takeover.
+    pub(crate) fn home(&self, slot: u16) -> Option<usize> {
+        match self.owner(slot) {
+            Owner::Node(index) => Some(index),
+            _ if self.has_pairs() => self.position(self.by_number.get(slot).owner?),
+            _ => None,
+        }
+    }
+
+    /// Compares the owners with those of an `older` table. A takeover counts as a move.
+    pub(crate) fn moves_since<'a>(&'a self, older: &'a SlotTable) -> Moves<'a> {
+        Moves { now: &self.slots, then: &older.slots, epoch: older.epoch }
+    }
+
+    /// Does the same, but a standby counts as the node that it has replaced.
+    pub(crate) fn migrations_since<'a>(&'a self, older: &'a SlotTable) -> Moves<'a> {
+        Moves { now: &self.by_number, then: &older.by_number, epoch: older.epoch }
+    }
+
     /// Returns whether a slot has left the owner that it had in an `older` table, even if it is back.
     pub fn has_moved(&self, slot: u16, older: &SlotTable) -> bool {
-        self.slots.get(slot).since != older.slots.get(slot).since
+        self.moves_since(older).has_moved(slot)
     }
 
     /// Returns whether any slot has got an owner since an `older` table.
     pub fn has_new_owners(&self, older: &SlotTable) -> bool {
-        self.slots.iter().any(|(_, slot)| slot.owner.is_some() && slot.since > older.epoch)
+        self.moves_since(older).has_new_owners()
     }
 
     /// Returns whether a slot may have had an owner that neither this table nor an `older` one shows.
     pub fn hides_moves(&self, older: &SlotTable) -> bool {
-        self.slots.iter().any(|(run, now)| {
-            older.slots.within(run).any(|(_, then)| ![now.since, now.after].contains(&then.since))
-        })
+        self.moves_since(older).are_hidden()
     }
 
     /// Returns the epoch of the cluster's table; 0 for a fixed list.

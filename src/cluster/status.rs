@@ -1,5 +1,6 @@
 //! A member's view of its cluster, for users and programs.
 
+pub(crate) mod delays;
 pub(super) mod leavers;
 pub(crate) mod machines;
 pub(super) mod outages;

@@ -3,7 +3,7 @@
 use super::options::int;
 use super::row::Context;
 use crate::resp::{Args, Error, Reply, parse_int};
-use crate::state::{Client, ReplyMode};
+use crate::state::{Client, Exposure, ReplyMode};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -302,6 +302,11 @@ pub(super) fn kill(
             _ => return Err(Error::SYNTAX),
         }
         at += 2;
+    }
+    if cx.session.is_internal() && filters.of_type == Some(Type::Pubsub) {
+        // A member reports a lost message, which subscribers must also learn of if they resume after a takeover.
+        cx.server.channels.end_all_backlogs();
+        cx.session.exposure.bits |= Exposure::READS;
     }
     let mut killed = 0;
     for client in cx.server.clients.alive() {

@@ -11,6 +11,7 @@ use crate::config::Setting;
 use crate::inspect::replication::Pairing;
 use crate::resp::{Args, Error, Reply};
 use crate::slot::{Rules, plain_slot};
+use crate::state::{Server, Session};
 use describe::Topology;
 use std::net::SocketAddr;
 
@@ -50,6 +51,14 @@ fn topology(cx: &Context<'_, '_>) -> Result<Topology, Error> {
         _ => laddr.to_string(),
     };
     Ok(Topology::alone(&cx.server.run_id, address))
+}
+
+/// Returns whether a client of Redis Cluster uses this coordinator as a replica. Such clients add up the subscribers of all
+/// nodes, and the master has counted all.
+pub(crate) fn is_used_as_replica(server: &Server, session: &Session) -> bool {
+    session.reads_replicas
+        && server.is_cluster()
+        && Discovery::new(server, &session.client).is_some_and(|it| it.is_replica())
 }
 
 /// READONLY and READWRITE.

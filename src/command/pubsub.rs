@@ -1,15 +1,21 @@
 //! Publishing and subscribing. For coordinators, see `coordinator/commands/subscribing.rs`.
 
 use super::admin::larder::check_coordinator;
+use super::cluster::is_used_as_replica;
 use super::options::int;
 use super::row::Context;
 use super::types::streams::groups::wrong_subcommand;
-use crate::cluster::slot_of;
+use crate::cluster::{now_ms, slot_of};
 use crate::glob::{Pattern, matches};
 use crate::resp::{Args, Error, Proto, Reply};
-use crate::state::{Publication, Publications, Server, Session, Topic};
+use crate::state::{Exposure, Publication, Publications, Server, Session, Topic};
 use crate::store::tentative;
 use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering::SeqCst;
+
+/// The coordinator repeats its request, here or at the next primary.
+const SWITCHING: Error = Error::new("BUSY this node is handing its slots to its standby");
+const NOT_PRIMARY: Error = Error::new("TRYAGAIN this node is no primary just now");
 
 /// Confirms a subscription or its end; `name` is `None` if there was no subscription to end.
 pub(crate) fn confirm(reply: &mut Reply<'_>, what: &str, name: Option<&[u8]>, count: usize) {
@@ -32,12 +38,13 @@ fn begin(cx: &mut Context<'_, '_>, args: Args<'_>, reply: &mut Reply<'_>, topic:
 
 /// Writes the messages that have arrived. Otherwise they would come after all replies of this pipeline, and so after
 /// the end of their subscription.
-fn write_messages(cx: &Context<'_, '_>, reply: &mut Reply<'_>) {
+fn write_messages(cx: &mut Context<'_, '_>, reply: &mut Reply<'_>) {
     let client = &cx.session.client;
     // A coordinator has to wait for the nodes first, and the replies of a transaction are elements of an array.
     let is_next = cx.keyspace.store().is_some() && !cx.session.in_exec;
     if is_next && client.has_pushed() && !cx.session.is_monitoring() {
         client.take_pushed(reply.out);
+        cx.session.exposure.bits |= Exposure::PUSHED;
     }
 }
 
@@ -200,8 +207,9 @@ fn list(
         return Err(wrong_subcommand(args));
     }
     let pattern = args.get(2).map(Pattern::new);
-    let mut names = cx.server.channels.names(topic);
-    names.retain(|name| pattern.as_ref().is_none_or(|pattern| pattern.matches(name)));
+    let (mut names, counts) =
+        (cx.server.channels.names(topic), !is_used_as_replica(cx.server, cx.session));
+    names.retain(|name| counts && pattern.as_ref().is_none_or(|pattern| pattern.matches(name)));
     reply.array(names.len());
     names.iter().for_each(|name| reply.bulk(name));
     Ok(())
@@ -209,9 +217,10 @@ fn list(
 
 fn count(cx: &mut Context<'_, '_>, args: Args<'_>, reply: &mut Reply<'_>, topic: Topic) {
     reply.array(2 * (args.len() - 2));
+    let counts = !is_used_as_replica(cx.server, cx.session);
     for name in args.from(2) {
         reply.bulk(name);
-        reply.int(cx.server.channels.count(topic, name) as i64);
+        reply.int(if counts { cx.server.channels.count(topic, name) as i64 } else { 0 });
     }
 }
 
@@ -254,7 +263,8 @@ pub(super) fn numpat(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reply.int(cx.server.channels.len(Topic::Pattern) as i64);
+    let counts = !is_used_as_replica(cx.server, cx.session);
+    reply.int(if counts { cx.server.channels.len(Topic::Pattern) as i64 } else { 0 });
     Ok(())
 }
 
@@ -273,8 +283,65 @@ pub(super) fn audience(
     let topic = topic(args.at(2)).ok_or(Error::SYNTAX)?;
     let clients = u64::try_from(int(args.at(4))?).map_err(|_| Error::NOT_INTEGER)?;
     cx.server.channels.set_audience(topic, args.at(3), cx.session.client.id, clients);
+    if cx.server.channels.has_backlog(&cx.session.client) && !await_standby(cx) {
+        return Err(SWITCHING);
+    }
     // One of the clients may wait for this reply to end its subscription.
     write_messages(cx, reply);
     reply.ok();
     Ok(())
+}
+
+/// Makes the reply wait until the standby knows the changes of a backlog so far. Returns false if the standby may take
+/// over without them: the last round before a switchover begins when the node has halted.
+fn await_standby(cx: &mut Context<'_, '_>) -> bool {
+    cx.session.exposure.bits |= Exposure::READS;
+    !cx.server.member().is_some_and(|cluster| cluster.is_halted.load(SeqCst))
+}
+
+/// `LARDER BACKLOG id [offset]`: begins the backlog of a coordinator's messages (`state/channels/backlog.rs`). With an
+/// offset, confirms the bytes before it, and on a new connection also resumes there. Replies with the offset at which the
+/// missed messages end, or with -1 if some are lost.
+pub(super) fn backlog(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    check_coordinator(cx)?;
+    let number = |word: &[u8]| u64::try_from(int(word)?).map_err(|_| Error::NOT_INTEGER);
+    let (id, offset) = (number(args.at(2))?, args.get(3).map(number).transpose()?);
+    let (server, client) = (cx.server, cx.session.client.clone());
+    let is_subscriber = Topic::ALL.into_iter().any(|topic| cx.session.subscriptions(topic) > 0);
+    let end = match offset {
+        _ if args.len() > 4 || cx.session.proto() != Proto::Resp3 => return Err(Error::SYNTAX),
+        Some(offset) if server.channels.confirm_backlog(&client, offset) => Some(offset),
+        _ if is_subscriber => return Err(Error::new("ERR this connection has subscribed already")),
+        Some(offset) => resume(cx, id, offset)?,
+        None if !server.channels.open_backlog(id, &client) => {
+            return Err(Error::new("ERR this connection or id has a backlog already"));
+        }
+        None if await_standby(cx)
+            && !server.node().is_some_and(|it| it.replication.is_standby()) =>
+        {
+            Some(0)
+        }
+        None => return Err(NOT_PRIMARY),
+    };
+    reply.int(end.map_or(-1, |end| end as i64));
+    Ok(())
+}
+
+/// Gives a backlog to this connection. Returns the offset at which the missed messages end, or `None` if some are lost.
+fn resume(cx: &mut Context<'_, '_>, id: u64, offset: u64) -> Result<Option<u64>, Error> {
+    // This is read first, since a standby gets the backlogs before it serves.
+    let fence = cx.server.member().and_then(|it| it.fences.as_ref()).map(|it| it.current());
+    let serves = fence.is_some_and(|fence| fence.holds(now_ms()) && !fence.slots().is_empty());
+    match cx.server.channels.resume_backlog(id, offset, &cx.session.client) {
+        Some(resumed) => {
+            cx.session.inherit_subscriptions(&resumed.subscriptions);
+            Ok(Some(resumed.end))
+        }
+        None if serves => Ok(None),
+        None => Err(NOT_PRIMARY),
+    }
 }

@@ -73,7 +73,8 @@ pub(super) fn apply(
                     Record::String(key, ..)
                     | Record::Value(key, ..)
                     | Record::Removal(key)
-                    | Record::Edit(key, _),
+                    | Record::Edit(key, _)
+                    | Record::Use { key, .. },
                     _,
                 ) => *key,
                 _ => {
@@ -157,6 +158,11 @@ impl Replay {
     /// Sets the milliseconds that are added to the sender's times.
     pub(crate) fn set_shift(&mut self, shift_ms: i64) {
         self.receiver.set_shift(shift_ms);
+    }
+
+    /// Sets the time at which the keys of the next records count as used, if they have not been idle.
+    pub(crate) fn set_time_of_use(&mut self, time: u64) {
+        self.receiver.used_at = Some(time);
     }
 
     /// Lets the store compress values that do not fit otherwise.

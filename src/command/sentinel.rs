@@ -2,11 +2,11 @@
 //!
 //! Any coordinator could be the master, but clients compare what Sentinels say. So all name the one that the authority has
 //! chosen (`cluster/status/machines.rs`). One that is alone, or has a fixed list, names itself. One that does not serve names
-//! none, and the client asks the next one.
+//! none, and the client asks the next one. The other coordinators count as the master's replicas.
 
 use super::Context;
-use crate::cluster::now_ms;
 use crate::cluster::status::machines::{Endpoint, Masters};
+use crate::cluster::{NodeId, now_ms};
 use crate::config::{Setting, port_of};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Phase;
@@ -17,6 +17,9 @@ use std::net::SocketAddr;
 pub(crate) const SWITCH_MASTER: &[u8] = b"+switch-master";
 /// How the names of RedisInsight's connections begin. It shows no keys of a server that answers SENTINEL MASTERS.
 const INSIGHT: &str = "redisinsight";
+/// How the names of the libraries begin that ask a replica for its role. Each coordinator says `master`, which these
+/// libraries take for an error, so they get no replicas.
+const CHECK_ROLES: [&str; 4] = ["ioredis", "iovalkey", "predis", "SE.Redis"];
 
 /// Begins like the error of Redis, by which tools tell that a server is no Sentinel.
 const DISABLED: Error = Error::new(
@@ -76,6 +79,8 @@ pub(super) struct Discovery {
     has_tls: bool,
     /// The other coordinators, each with whether it is up.
     others: Vec<(Endpoint, bool)>,
+    /// The coordinators that are to get no clients.
+    withdrawn: Vec<NodeId>,
     /// The client has connected to `sentinel-port`.
     is_at_sentinel: bool,
     /// Why this one does not serve.
@@ -101,13 +106,14 @@ impl Discovery {
         if plain != 0 && (own.port == tls) != (local.port() == tls) {
             own.port = local.port();
         }
-        let (mut masters, mut others) = Default::default();
+        let (mut masters, mut others, mut withdrawn) = Default::default();
         if let Some(cluster) = cluster {
             let (view, register) = (cluster.cluster_view(), cluster.register.lock().clone());
             let age_ms = now_ms().saturating_sub(view.at_ms);
             let status = view.status.iter().map(|status| status.aged(age_ms, cluster.id));
             let all = status.flat_map(|status| register.coordinators(&status));
             others = all.filter(|(it, _)| it.id != cluster.id).collect::<Vec<_>>();
+            withdrawn = register.withdrawn.clone();
             // It may be behind NAT, which only members cannot be.
             let is_alone =
                 others.is_empty() && register.masters.of("").is_some_and(|it| it.id == cluster.id);
@@ -132,6 +138,7 @@ impl Discovery {
             masters,
             has_tls,
             others,
+            withdrawn,
             is_at_sentinel,
             problem,
         })
@@ -175,6 +182,24 @@ impl Discovery {
         self.others.iter().filter(|(_, is_up)| *is_up).filter_map(|(it, _)| instance(it)).collect()
     }
 
+    /// Returns the coordinators beside a master that serve, and so may be the next one.
+    fn replicas(&self, name: &[u8]) -> Vec<Instance> {
+        let Some(master) = self.masters.of(&String::from_utf8_lossy(name)) else {
+            return Vec::new();
+        };
+        let others = self.others.iter().filter(|(_, is_up)| *is_up);
+        let others = others.filter_map(|(it, _)| Instance::of(it, self.has_tls));
+        let own = self.problem.is_none().then(|| self.own.clone());
+        let excluded: Vec<_> =
+            self.withdrawn.iter().chain([&master.id]).map(NodeId::to_string).collect();
+        others.chain(own).filter(|it| !excluded.contains(&it.id)).collect()
+    }
+
+    /// Returns whether this coordinator is among the replicas that clients of Redis Cluster are told of.
+    pub(super) fn is_replica(&self) -> bool {
+        self.masters.of("").is_some_and(|master| master.id.to_string() != self.own.id)
+    }
+
     /// Returns what clients of Redis Cluster are told, unless this coordinator names itself: the epoch, and the addresses
     /// of all coordinators with whether they are up, the master first.
     pub(super) fn shard(&self, own: Endpoint) -> Option<(u64, Vec<(Endpoint, bool)>)> {
@@ -190,11 +215,12 @@ impl Discovery {
 
     fn describe_master(&self, reply: &mut Reply<'_>, name: &[u8]) {
         let (others, epoch) = (self.sentinels().len().to_string(), self.masters.epoch.to_string());
+        let replicas = self.replicas(name).len().to_string();
         let fields = [
             ("flags", if self.problem.is_some() { "s_down,master" } else { "master" }),
             ("role-reported", "master"),
             ("config-epoch", &*epoch),
-            ("num-slaves", "0"),
+            ("num-slaves", &*replicas),
             ("num-other-sentinels", &*others),
             ("quorum", "1"),
         ];
@@ -234,8 +260,9 @@ pub(super) fn info(cx: &Context<'_, '_>) -> Result<String, Error> {
         (found.problem.as_ref().map_or("ok", |_| "sdown"), found.sentinels().len() + 1);
     for (at, name) in names.iter().enumerate() {
         let address = found.master(name.as_bytes()).address();
+        let replicas = found.replicas(name.as_bytes()).len();
         text += &format!(
-            "master{at}:name={name},status={status},address={address},slaves=0,sentinels={count}\r\n"
+            "master{at}:name={name},status={status},address={address},slaves={replicas},sentinels={count}\r\n"
         );
     }
     Ok(text)
@@ -310,8 +337,29 @@ pub(super) fn replicas(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    Discovery::named(cx, args)?;
-    reply.array(0);
+    let (found, client) = (Discovery::named(cx, args)?, &cx.session.client);
+    // Predis 1 gives no name, but no other library spells the request like that. StackExchange.Redis may give it only
+    // in the name of the connection.
+    let is_predis = args.at(0) == b"SENTINEL" && args.at(1) == b"slaves";
+    let checks_roles = is_predis
+        || CHECK_ROLES.iter().any(|name| client.library().starts_with(name))
+        || client.name().contains("SE.Redis");
+    let replicas = if checks_roles { Vec::new() } else { found.replicas(args.at(2)) };
+    let master = found.master(args.at(2));
+    let port = master.port.to_string();
+    let fields = [
+        ("flags", "slave"),
+        ("role-reported", "slave"),
+        ("master-link-down-time", "0"),
+        ("master-link-status", "ok"),
+        ("master-host", &*master.host),
+        ("master-port", &*port),
+        ("slave-priority", "100"),
+        ("slave-repl-offset", "1"),
+        ("replica-announced", "1"),
+    ];
+    reply.array(replicas.len());
+    replicas.iter().for_each(|it| it.describe(reply, it.address().as_bytes(), &fields));
     Ok(())
 }
 

@@ -35,7 +35,8 @@ use super::router::waiting::Request;
 use super::transaction::queue;
 use crate::cluster::slot_of;
 use crate::command::{
-    Context, Found, Group, Merge, Route, Runner, Runs, flag, queued, script_named,
+    Context, Found, Group, Merge, Route, Runner, Runs, flag, is_used_as_replica, queued,
+    script_named,
 };
 use crate::config::{Setting, SyncPolicy};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
@@ -104,6 +105,11 @@ impl Coordinator {
         found.row.route == Route::OneSlot && found.row.keys.is_one()
     }
 
+    /// Returns whether a request for a slot would have to wait for its next owner.
+    pub(crate) fn awaits_owner(&self, slot: u16) -> bool {
+        matches!(self.router.node_of(&self.router.routes(), slot), Err(Stop::Wait))
+    }
+
     /// Forwards a request whose keys or channel are in one slot, and its reply, without changes.
     pub(crate) fn forward(
         &self,
@@ -132,6 +138,10 @@ impl Coordinator {
         } else if found.row.route == Route::Channel {
             since = Self::first_try(call);
             slot_of(args.at(1))
+        } else if call.server.store.is_some() {
+            // A standby passes a read on to its primary, and has chosen the slot.
+            since = Self::first_try(call);
+            route_key as u16
         } else {
             since = Self::first_try(call);
             match plan::one_slot(found, args) {
@@ -406,6 +416,12 @@ impl Coordinator {
                     && call.server.cluster_handle().is_some() =>
             {
                 self.search(call, found, command, args)
+            }
+            Route::AllNodes(_)
+                if found.row.group == Group::Pubsub
+                    && is_used_as_replica(call.server, call.session) =>
+            {
+                self.run_plan(call, found, args, call.started, Ok(Planned::Local))
             }
             // EXEC gets here only without MULTI.
             Route::Local | Route::Transaction => {

@@ -61,7 +61,9 @@ impl Pairing {
 /// Writes the section of INFO.
 pub(super) fn section(server: &Server, out: &mut String) -> Result {
     let own = Pairing::of(server);
-    let ((host, port), offset) = (own.host_and_port(), own.stream.offset);
+    // With `--cluster-mode yes`, coordinators are listed as replicas, and Lettuce reads from none whose offset is 0.
+    let least = u64::from(server.is_cluster() && server.store.is_none());
+    let ((host, port), offset) = (own.host_and_port(), own.stream.offset.max(least));
     let (lag, is_connected) = (own.stream.lag_ms / 1000, own.is_in_sync || own.is_filling());
     if own.is_standby {
         writeln!(out, "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r")?;

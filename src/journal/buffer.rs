@@ -112,9 +112,7 @@ impl Buffer {
         sequence: &Sequence,
     ) {
         self.used |= 1 << key.db;
-        if self.block.is_empty() {
-            self.place = sequence.0.load(Relaxed);
-        }
+        self.begin_record(sequence);
         let shift_ms = self.shift_ms;
         let bytes = match change {
             Change::Removed => {
@@ -150,6 +148,25 @@ impl Buffer {
         if !matches!(change, Change::Found(_)) {
             self.sizes.changed += bytes;
         }
+        self.end_record(sequence);
+    }
+
+    /// Records a use of a key, which does not count as a change.
+    pub(super) fn add_use(&mut self, key: Key<'_>, frequency: Option<u8>, sequence: &Sequence) {
+        self.begin_record(sequence);
+        self.write(None, |out| Record::Use { key, frequency }.append(out));
+        self.end_record(sequence);
+    }
+
+    #[inline(always)]
+    fn begin_record(&mut self, sequence: &Sequence) {
+        if self.block.is_empty() {
+            self.place = sequence.0.load(Relaxed);
+        }
+    }
+
+    #[inline(always)]
+    fn end_record(&mut self, sequence: &Sequence) {
         if self.block.len() >= BLOCK_BYTES {
             self.end_block();
             sequence.advance();

@@ -26,6 +26,9 @@ pub(super) const BYTES_MAX: usize = 256 << 20;
 /// A shard updates the totals when its records have changed by this many bytes.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
 
+/// Uses of keys are dropped while more bytes of records wait in their shard.
+const USES_BYTES_MAX: usize = 512 << 10;
+
 /// The records since the reader last took them.
 #[derive(Default)]
 pub(super) struct Round {
@@ -62,6 +65,7 @@ pub(super) struct Queue {
     pub(super) has_names_only: AtomicBool,
     /// Above 0 while nobody reads: writers do not pause, and the records may take this many bytes.
     pub(super) backlog: AtomicUsize,
+    pub(super) has_uses: AtomicBool,
     pub(super) has_ended: AtomicBool,
     pub(super) has_overflowed: AtomicBool,
 }
@@ -78,6 +82,10 @@ impl Queue {
     pub(super) fn mark_changes(&self, rounds: &Arc<Rounds>) {
         self.shards.iter().for_each(|shard| shard.lock().rounds = Some(rounds.clone()));
         rounds.mark_all_keys();
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.filled.load(SeqCst) == 0
     }
 
     pub(super) fn changed_bytes(&self) -> usize {
@@ -196,6 +204,22 @@ impl Recorder for Queue {
         match (1000 * excess_mb as u64).max(self.brake_us.load(Relaxed)) {
             us if us == 0 || is_unread => Duration::ZERO,
             us => Duration::from_micros(us.min(PAUSE_MAX_US)),
+        }
+    }
+
+    fn wants_uses(&self) -> bool {
+        // In a backlog, they would take the room of changes.
+        self.has_uses.load(Relaxed) && self.backlog.load(Relaxed) == 0
+    }
+
+    /// Marks no round, so that no output waits for the record.
+    fn used(&self, used: ChangedKey<'_>, frequency: Option<u8>) {
+        let buffer = &mut self.shards[used.shard].lock().buffer;
+        if buffer.sizes.encoded < USES_BYTES_MAX && !self.has_ended.load(SeqCst) {
+            if buffer.sizes.encoded == 0 {
+                self.filled.fetch_or(1 << used.shard, SeqCst);
+            }
+            buffer.add_use(Key { db: used.db, name: used.name }, frequency, &self.sequence);
         }
     }
 

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Interval between records of the time.
 const TIME_EVERY_MS: u64 = 100;
 /// A worker executes a request at most this long after it has read the clock.
-const STALE_MS: u64 = 1000;
+pub(crate) const STALE_MS: u64 = 1000;
 /// Maximum memory of the keys that the walk visits between two rounds, if it takes more than one step.
 const FILL_BYTES_MAX: usize = 4 << 20;
 
@@ -111,6 +111,16 @@ impl Reader {
     /// Records each key as removed, for a caller that needs only the names.
     pub(crate) fn omit_values(&self) {
         self.queue.has_names_only.store(true, SeqCst);
+    }
+
+    /// Sets whether reads of keys are recorded, so that the receiver gets the eviction order.
+    pub(crate) fn record_uses(&self, is_on: bool) {
+        self.queue.has_uses.store(is_on, SeqCst);
+    }
+
+    /// Returns whether records wait. Uses of keys mark no round, so only this tells of them.
+    pub(crate) fn has_records(&self) -> bool {
+        !self.queue.is_empty()
     }
 
     /// Continues the walk for a step, or for as many bytes as have changed in the last round, so that writers cannot

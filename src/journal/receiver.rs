@@ -41,6 +41,8 @@ pub(crate) struct Receiver {
     /// Portions of a value that was refused or skipped are ignored.
     arriving: Option<Arriving>,
     insistence: Option<Insistence>,
+    /// For a file: the time that stands for the moment of the current records, as far as uses of keys are concerned.
+    pub(crate) used_at: Option<u64>,
     /// The sender can keep the keys that do not fit.
     pub(crate) forbids_eviction: bool,
     /// The keys that were evicted for those of moving slots.
@@ -64,6 +66,7 @@ impl Receiver {
             hold,
             arriving: None,
             insistence: None,
+            used_at: None,
             forbids_eviction: false,
             evicted: 0,
         }
@@ -155,6 +158,10 @@ impl Receiver {
                 keyspace.remove(key.name);
                 true
             }
+            Record::Use { frequency, .. } => {
+                self.at_time_of_use(keyspace, |keyspace| keyspace.repeat_use(key.name, frequency));
+                true
+            }
             Record::Time(_) | Record::Flush(_) | Record::Swap(..) => return Err(Damaged),
         };
         if !is_done {
@@ -192,10 +199,19 @@ impl Receiver {
         };
         let is_stored = has_room && put(keyspace, deadline).is_ok();
         if is_stored && deadline.is_none_or(|at| at > keyspace.now) {
-            let idle_s = metadata.frequency.is_none().then_some(metadata.idle_s);
-            keyspace.note_uses(key.name, idle_s, metadata.frequency);
+            let Metadata { idle_s, frequency, .. } = metadata;
+            self.at_time_of_use(keyspace, |it| it.note_uses(key.name, Some(idle_s), frequency));
         }
         is_stored
+    }
+
+    /// Sets the access history of a key, as of the moment of the current record.
+    #[inline]
+    fn at_time_of_use(&self, keyspace: &mut Keyspace<'_>, set: impl FnOnce(&mut Keyspace<'_>)) {
+        let now = keyspace.now;
+        keyspace.now = self.used_at.map_or(now, |at| at.min(now));
+        set(keyspace);
+        keyspace.now = now;
     }
 
     /// Repeats a change in place, at the sender's time. Returns whether that has succeeded.
@@ -219,9 +235,12 @@ impl Receiver {
             let evictions = keyspace.evictions_near(key.name);
             (keyspace.now, keyspace.is_replaying) = (then, true);
             let executed = execute(keyspace, edit);
+            // The counter is read at the command's time, since the time until now must not make it decay.
+            let view = (now.abs_diff(then) > RECENT_MS).then(|| keyspace.view_stored(key.name));
+            let late_frequency = view.flatten().map(|view| view.frequency);
             (keyspace.now, keyspace.is_replaying) = (now, false);
-            if now.abs_diff(then) > RECENT_MS {
-                keyspace.note_uses(key.name, Some(0), None);
+            if let Some(frequency) = late_frequency {
+                self.at_time_of_use(keyspace, |it| it.note_uses(key.name, Some(0), frequency));
             }
             // A command that is too large for deferred eviction may have evicted its own key, and created it anew.
             if !executed? || keyspace.evictions_near(key.name) != evictions {

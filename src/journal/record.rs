@@ -10,11 +10,12 @@
 //! 7 edit     key deadline time count text*  a command for a key that exists, and the deadline afterwards
 //! 8 flush    database                       255 for all
 //! 9 swap     database database
+//! 10 use     key counter                    the key was read; only from feature level 4 on
 //! ```
 //!
 //! A database is a byte, and a key is a database and a text. Numbers are LEB128, and a text follows its length. Times are
-//! the sender's milliseconds since 1970, in files in Unix time (`stats/clock.rs`); a deadline of 0 is none. `uses` are two numbers: the idle seconds, and the LFU
-//! counter plus 1, or 0.
+//! the sender's milliseconds since 1970, in files in Unix time (`stats/clock.rs`); a deadline of 0 is none. `uses` are the idle seconds and a
+//! `counter`, which is the LFU counter plus 1, or 0.
 
 use crate::stats::clock::shifted;
 use crate::store::{DATABASES_MAX, Outline};
@@ -30,6 +31,7 @@ const REMOVAL: u8 = 6;
 const EDIT: u8 = 7;
 const FLUSH: u8 = 8;
 const SWAP: u8 = 9;
+const USE: u8 = 10;
 const ALL_DATABASES: u8 = 255;
 /// No clock shows a later time, so commands can calculate with it.
 const CLOCK_MAX: u64 = 1 << 46;
@@ -89,6 +91,7 @@ pub(crate) enum Record<'a> {
     Edit(Key<'a>, Edit<'a>),
     Flush(Option<u8>),
     Swap(u8, u8),
+    Use { key: Key<'a>, frequency: Option<u8> },
 }
 
 impl<'a> Record<'a> {
@@ -131,6 +134,10 @@ impl<'a> Record<'a> {
             }
             Record::Flush(db) => out.extend([FLUSH, db.unwrap_or(ALL_DATABASES)]),
             Record::Swap(a, b) => out.extend([SWAP, a, b]),
+            Record::Use { key, frequency } => {
+                begin(out, USE, key);
+                counter(out, frequency);
+            }
         }
     }
 }
@@ -168,7 +175,11 @@ fn head(out: &mut Vec<u8>, kind: u8, key: Key<'_>, metadata: Metadata) {
     begin(out, kind, key);
     number(out, metadata.deadline.unwrap_or(0));
     number(out, metadata.idle_s);
-    number(out, metadata.frequency.map_or(0, |frequency| u64::from(frequency) + 1));
+    counter(out, metadata.frequency);
+}
+
+fn counter(out: &mut Vec<u8>, frequency: Option<u8>) {
+    number(out, frequency.map_or(0, |frequency| u64::from(frequency) + 1));
 }
 
 /// The records of a block. They end after an error.
@@ -207,6 +218,7 @@ impl<'a> Records<'a> {
             }
             FLUSH => Record::Flush(Some(self.db()?)),
             SWAP => Record::Swap(self.db()?, self.db()?),
+            USE => Record::Use { key: self.key()?, frequency: self.counter()? },
             _ => return None,
         })
     }
@@ -254,8 +266,14 @@ impl<'a> Records<'a> {
     }
 
     fn metadata(&mut self) -> Option<Metadata> {
-        let (deadline, idle_s) = (self.deadline()?, self.number()?);
-        let frequency = self.number()?.checked_sub(1).map(u8::try_from).transpose().ok()?;
-        Some(Metadata { deadline, idle_s, frequency })
+        Some(Metadata {
+            deadline: self.deadline()?,
+            idle_s: self.number()?,
+            frequency: self.counter()?,
+        })
+    }
+
+    fn counter(&mut self) -> Option<Option<u8>> {
+        self.number()?.checked_sub(1).map(u8::try_from).transpose().ok()
     }
 }

@@ -6,6 +6,7 @@
 use crate::cluster::commit::Inquiry;
 use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp};
 use crate::cluster::migration::colocation::{Survey, Vote};
+use crate::cluster::status::delays::Delay;
 use crate::cluster::status::machines::{Card, Register};
 use crate::cluster::stop::{self, Readiness};
 use crate::cluster::{
@@ -50,6 +51,9 @@ pub(super) struct Holding {
     pub(super) survey: Survey,
     /// The number of nodes with slots that are up, but that this coordinator has not reached for a while.
     pub(super) unreachable: Option<u16>,
+    /// The nodes that answer this member late.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) delays: Vec<Delay>,
 }
 
 /// What a grant says about metadata, and to operators.

@@ -123,6 +123,11 @@ impl Collector for Scrape {
             ("larder_warning", None, help),
             Warning::KINDS.into_iter().map(|kind| (vec![("kind", kind)], gauge(has(kind).into()))),
         );
+        let slow = self.own.warnings.iter().filter_map(|warning| warning.machine.as_deref());
+        out.each(
+            ("larder_slow_machine", None, "1 for each machine that holds up the others"),
+            slow.map(|machine| (vec![("machine", machine)], gauge(1))),
+        );
         self.own.add_to(&mut out);
         for (address, node) in &self.nodes {
             out.node = Some(address.clone());

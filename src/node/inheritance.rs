@@ -1,5 +1,5 @@
 //! What a standby gets from its owner beside the keys: prepared transactions, the outcomes of delegated requests,
-//! completion records, scripts and function libraries.
+//! completion records, messages for subscribers, scripts and function libraries.
 
 use crate::command::lookup;
 use crate::command::scripting::libraries;
@@ -17,6 +17,7 @@ pub(crate) fn register(node: &NodeHandle) {
     node.notes.register(Kind::Waits, Waits);
     node.notes.register(Kind::Libraries, Code);
     node.notes.register(Kind::Completions, Completions);
+    node.notes.register(Kind::Messages, Messages);
 }
 
 /// Puts what a standby has received into effect, before it serves.
@@ -30,6 +31,8 @@ pub(crate) fn abdicate(node: &NodeHandle) {
     node.ledger.abdicate();
     node.ledger.forget_notes();
     node.completions.forget_notes();
+    node.server.channels.end_all_backlogs();
+    node.server.channels.forget_notes();
     node.server.waiters.delegated.abdicate();
     node.server.waiters.delegated.forget_notes();
 }
@@ -85,6 +88,21 @@ impl Noted<NodeHandle> for Completions {
 
     fn apply(&self, node: &NodeHandle, note: &[u8]) -> Result<(), Damaged> {
         node.completions.apply_note(note).ok_or(Damaged)
+    }
+}
+
+struct Messages;
+
+impl Noted<NodeHandle> for Messages {
+    /// The first round of a stream carries all backlogs anyway.
+    fn note_all(&self, _: &NodeHandle) {}
+
+    fn reset(&self, node: &NodeHandle) {
+        node.server.channels.forget_notes();
+    }
+
+    fn apply(&self, node: &NodeHandle, note: &[u8]) -> Result<(), Damaged> {
+        node.server.channels.apply_note(note).ok_or(Damaged)
     }
 }
 

@@ -1,7 +1,9 @@
 //! A node as a member of a cluster: each batch of requests is checked against the worker's fence.
 
-use crate::cluster::{ClusterHandle, Entered, Fences, Refusal, now_ms, slot_of};
-use crate::command::{Found, Group, Route, flag, slot_is_moving};
+use crate::cluster::{
+    ClusterHandle, Entered, Fences, NodeId, Refusal, TAKEOVER_MAX_MS, now_ms, slot_of,
+};
+use crate::command::{Found, Group, Lock, Route, flag, slot_is_moving};
 use crate::resp::{Args, Error, ErrorCode};
 use crate::server::{Server, Session, retry_soon};
 use crate::state::LOADING;
@@ -9,6 +11,14 @@ use std::sync::Arc;
 
 pub(super) const NO_LEASE: Error =
     Error::new("CLUSTERDOWN this node holds no lease just now; nothing was executed");
+
+/// Returns whether a command lists, counts or removes the keys of a whole node.
+pub(super) fn uses_all_keys(found: Found) -> bool {
+    let row = found.row;
+    matches!(row.route, Route::AllNodes(_) | Route::Cursor)
+        && (row.flags & (flag::READONLY | flag::WRITE) != 0
+            || row.group == Group::Cluster && row.lock == Lock::Each)
+}
 
 /// Checks the requests of a worker.
 #[derive(Clone)]
@@ -88,18 +98,50 @@ impl Member {
         if self.server.process.is_closing() { LOADING } else { NO_LEASE }
     }
 
-    /// Returns whether a refused request of a link waits for the next leader to renew the lease. If so, it is retried.
+    /// Returns whether a refused request waits, because the reason should soon pass. If so, it is retried.
     #[cold]
-    pub(super) fn awaits_lease(&self, session: &Session, error: &Error) -> bool {
-        let until_ms = self.cluster.fences.as_ref().map_or(0, |it| it.current().until_ms());
-        let waits = *error == NO_LEASE
-            && session.client.recorder.get().is_some()
-            && !self.cluster.stop.is_sealed()
-            && self.server.expects_renewal(until_ms);
+    pub(super) fn postpones(&self, session: &Session, error: &Error) -> bool {
+        let waits = self.is_passing(session, error);
         if waits {
             retry_soon(session);
         }
         waits
+    }
+
+    /// Returns whether a refusal should end with the next leader's lease, or with the next slot table. Most cluster-aware
+    /// clients would pass the error on, since Redis Cluster sends no such error for one key.
+    pub(super) fn is_passing(&self, session: &Session, error: &Error) -> bool {
+        let Some(fence) = self.cluster.fences.as_ref().map(|fences| fences.current()) else {
+            return false;
+        };
+        let expects_lease = || self.server.expects_renewal(fence.until_ms());
+        let expects_table = || {
+            let view = self.cluster.cluster_view();
+            fence.epoch() > view.table.epoch || now_ms() < view.at_ms + TAKEOVER_MAX_MS
+        };
+        match error.kind() {
+            _ if self.cluster.stop.is_sealed() => false,
+            _ if session.is_routed() => {
+                *error == NO_LEASE && session.client.recorder.get().is_some() && expects_lease()
+            }
+            _ if self.server.is_stopping() => false,
+            ErrorCode::TryAgain => expects_table(),
+            _ => {
+                *error == Error::CLUSTER_DOWN
+                    && !fence.holds(now_ms())
+                    && self.server.hides_failovers()
+                    && expects_lease()
+            }
+        }
+    }
+
+    /// Returns a slot that stands for all keys of this node's pair, if the node itself does not serve them: it is the
+    /// standby, or in a takeover. Its own reply about all keys would be empty, or outdated.
+    pub(super) fn slot_of_pair(&self) -> Option<u16> {
+        let (fence, view) = (self.cluster.fences.as_ref()?.current(), self.cluster.cluster_view());
+        let table = Some(&view.table).filter(|it| fence.slots().is_empty() && it.has_pairs())?;
+        let owner = table.stream_to(self.cluster.id).map_or(self.cluster.id, |(owner, _)| owner.id);
+        table.owned_by(table.number(owner)?).next().map(|(run, _)| run.start)
     }
 
     /// Checks a request for a single key, given its slot.
@@ -149,9 +191,10 @@ impl Member {
         let Some(fences) = &self.cluster.fences else { return Ok(false) };
         let mut first = None;
         let mut refused = None;
-        let (mut runs_script, mut uses_channels) = (false, false);
+        let (mut runs_script, mut uses_channels, mut only_reads) = (false, false, true);
         for (found, args) in requests {
             runs_script |= found.row.group == Group::Scripting && !found.row.keys.is_none();
+            only_reads &= found.row.has(flag::READONLY);
             if found.row.keys.is_none() {
                 self.check_keyless(session, found)?;
                 uses_channels |= self.check_channels(guard, session, found, args)?;
@@ -187,6 +230,13 @@ impl Member {
                 if first.is_none() && !entered.holds() {
                     return Err(self.refusal(session, 0, Refusal::NoLease));
                 }
+                if first.is_none()
+                    && only_reads
+                    && !session.is_routed()
+                    && let Some(slot) = self.slot_of_pair()
+                {
+                    return Err(self.refusal(session, slot, Refusal::NotMine(0)));
+                }
                 Ok(true)
             }
             None => Ok(first.is_some() || uses_channels),
@@ -207,6 +257,16 @@ impl Member {
         }
         if found.row.lists_keys() && !session.is_routed() {
             self.server.metadata.note_aware_client(now_ms());
+        }
+        if !session.is_routed()
+            && uses_all_keys(found)
+            && let Some(slot) = self.slot_of_pair()
+        {
+            let error = self.refusal(session, slot, Refusal::NotMine(0));
+            // As in Redis, a replica refuses a flush as read-only.
+            if error.kind() != ErrorCode::Moved || !found.row.has(flag::WRITE) {
+                return Err(error);
+            }
         }
         let is_flush = found.row.has(flag::WRITE) && found.row.lock.is_whole();
         let is_of_all_keys = is_flush || found.row.has(flag::READONLY);
@@ -310,8 +370,13 @@ impl Member {
             (Refusal::NotMine(_), false) => {}
         }
         let view = self.cluster.cluster_view();
+        // The old primary may already send clients here, and they give up after a few redirections.
+        let is_heir = |owner: NodeId| {
+            let stream = view.table.stream_to(self.cluster.id);
+            stream.is_some_and(|(from, stream)| from.id == owner && stream.is_switching)
+        };
         match view.table.owner(slot) {
-            Some(owner) if owner.id != self.cluster.id => {
+            Some(owner) if owner.id != self.cluster.id && !is_heir(owner.id) => {
                 // In Redis's format, an IPv6 address has no brackets.
                 let (host, port) = owner.host_and_port();
                 Error::from(format!("MOVED {slot} {host}:{port}"))

@@ -4,11 +4,12 @@
 //!
 //! A standby passes on reads in the same way.
 
+use super::member::{Member, uses_all_keys};
 use crate::cluster::{ClusterHandle, slot_of};
-use crate::command::{Found, Lock, Route, flag};
+use crate::command::{Found, Route, flag, queued};
 use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{Args, Error};
-use crate::server::{Call, Outcome, Server};
+use crate::server::{Call, Outcome, Queue, Server, Service, Session, retry_soon};
 use crate::state::Topic;
 use crate::task::spawn_local;
 use std::cell::OnceCell;
@@ -59,27 +60,75 @@ impl Relay {
         self.coordinator.get_or_init(|| Coordinator::of_cluster(cluster, controls, server, *worker))
     }
 
-    /// Passes a read on to the owner, if this node is the standby of its slot. Its own copy may be ahead of what the
-    /// owner has confirmed, or revoked, and some clients that read from replicas answer MOVED by asking the replica again.
+    /// Returns the slot of a request that a replica of Redis Cluster would serve, if this node is the standby of that slot.
+    pub(super) fn slot_to_read(
+        &self,
+        member: &Member,
+        session: &Session,
+        found: Found,
+        args: Args<'_>,
+    ) -> Option<u16> {
+        let (row, view) = (found.row, self.cluster.cluster_view());
+        let slot = match row.keys.first(args) {
+            _ if row.route == Route::Channel => slot_of(args.at(1)),
+            // Only a request with keys needs READONLY.
+            Some(key) if session.reads_replicas && session.caching.is_none() => slot_of(key),
+            Some(_) => return None,
+            None => member.slot_of_pair()?,
+        };
+        let is_read =
+            row.has(flag::READONLY) || row.route == Route::Channel || uses_all_keys(found);
+        let is_own = view.table.stream_to(self.cluster.id)?.0.id == view.table.owner(slot)?.id;
+        (is_read && is_own).then_some(slot)
+    }
+
+    /// Passes such a request on to the owner. This node's copy may be ahead of what the owner has confirmed, or revoked,
+    /// and some clients that read from replicas answer MOVED by asking the replica again.
     #[cold]
     pub(super) fn read(
         &self,
         call: &mut Call<'_>,
         found: Found,
         args: Args<'_>,
+        slot: u16,
+    ) -> Outcome {
+        let coordinator = self.coordinator();
+        if coordinator.awaits_owner(slot) {
+            // This node may be that owner.
+            retry_soon(call.session);
+            Outcome::Wait
+        } else if found.row.run.wait.is_some() {
+            coordinator.execute_by_links(call, found, args, slot.into())
+        } else {
+            coordinator.forward(call, found, args, slot.into())
+        }
+    }
+
+    /// Passes a transaction on to the owner, if it consists of such requests with keys.
+    #[cold]
+    pub(super) fn read_all(
+        &self,
+        member: &Member,
+        call: &mut Call<'_>,
+        queue: Queue,
     ) -> Option<Outcome> {
-        let (row, view) = (found.row, self.cluster.cluster_view());
-        let slot = slot_of(row.keys.first(args)?);
-        let blocks = row.run.wait.is_some() && (1..args.len()).any(|at| args.is(at, "BLOCK"));
-        let is_plain = row.has(flag::READONLY) && row.run.runs.is_none() && row.lock != Lock::All;
-        let is_own = view.table.stream_to(self.cluster.id)?.0.id == view.table.owner(slot)?.id;
-        (is_plain && is_own && !blocks && call.session.caching.is_none())
-            .then(|| self.coordinator().forward(call, found, args, slot.into()))
+        let slot_of = |(found, args): (Found, Args<'_>)| {
+            self.slot_to_read(member, call.session, found, args)
+                .filter(|_| !found.row.keys.is_none())
+        };
+        let slots: Vec<u16> = queued(&queue).map(slot_of).collect::<Option<_>>()?;
+        if slots.into_iter().any(|slot| self.coordinator().awaits_owner(slot)) {
+            retry_soon(call.session);
+            call.session.queue = Some(Box::new(queue));
+            return Some(Outcome::Wait);
+        }
+        Some(self.coordinator().execute_queue(&mut (), call, queue))
     }
 
     /// Executes a request that concerns other nodes, too. Returns `None` for others.
     pub(super) fn execute(
         &self,
+        member: &Member,
         call: &mut Call<'_>,
         found: Found,
         args: Args<'_>,
@@ -109,7 +158,10 @@ impl Relay {
         // Slots may have moved without this node knowing, so messages could be missed.
         if found.row.route == Route::Subscribe && !self.cluster.has_lease() {
             *call.pending = None;
-            return Some(call.reject_request(Error::CLUSTER_DOWN));
+            return Some(match member.postpones(call.session, &Error::CLUSTER_DOWN) {
+                true => Outcome::Wait,
+                false => call.reject_request(Error::CLUSTER_DOWN),
+            });
         }
         Some(self.coordinator().execute_by_links(call, found, args, 0))
     }

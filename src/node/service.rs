@@ -109,11 +109,13 @@ impl Service for Node {
         if let Some(member) = self.member.as_ref().filter(|_| !call.session.is_local())
             && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
         {
-            if member.awaits_lease(call.session, &error) {
+            if member.postpones(call.session, &error) {
                 call.session.queue = Some(Box::new(queue));
                 return Outcome::Wait;
             }
-            return call.reject_request(error);
+            let relay = self.relay.as_ref().filter(|_| error.kind() == ErrorCode::Moved);
+            let relayed = relay.and_then(|relay| relay.read_all(member, call, queue));
+            return relayed.unwrap_or_else(|| call.reject_request(error));
         }
         if self.node.intake.is_on()
             && let Err(error) = queued(&queue)
@@ -141,8 +143,14 @@ impl Service for Node {
         // reason.
         if let Some(member) = &self.member
             && !call.session.is_routed()
+            && let Err(error) = member.check(&mut held.guard, call.session, std::iter::once((found, args)))
+            // EXEC checks again, and can wait, or pass the reads of a standby on.
+            && !member.is_passing(call.session, &error)
+            && !(error.kind() == ErrorCode::Moved
+                && !found.row.keys.is_none()
+                && self.relay.as_ref().is_some_and(|it| it.slot_to_read(member, call.session, found, args).is_some()))
         {
-            member.check(&mut held.guard, call.session, std::iter::once((found, args)))?;
+            return Err(error);
         }
         if found.row.has(flag::WRITE) && !call.session.is_coordinator() {
             self.node.check_writable(&self.node.server.config)?;
@@ -222,22 +230,21 @@ impl Node {
                 }
                 if found.row.group == Group::Pubsub
                     && let Some(relay) = &self.relay
-                    && let Some(outcome) = relay.execute(call, found, *args)
+                    && let Some(outcome) = relay.execute(member, call, found, *args)
                 {
                     return outcome;
                 }
                 member.admit(guard, call.session, found, *args)
             };
             if let Err(error) = admitted {
-                if member.awaits_lease(call.session, &error) {
+                if member.postpones(call.session, &error) {
                     return Outcome::Wait;
                 }
-                if call.session.reads_replicas
-                    && error.kind() == ErrorCode::Moved
+                if error.kind() == ErrorCode::Moved
                     && let Some(relay) = &self.relay
-                    && let Some(outcome) = relay.read(call, found, *args)
+                    && let Some(slot) = relay.slot_to_read(member, call.session, found, *args)
                 {
-                    return outcome;
+                    return relay.read(call, found, *args, slot);
                 }
                 return call.reject_request(error);
             }

@@ -8,7 +8,7 @@ use crate::command::Replay;
 use crate::command::scripting::library;
 use crate::config::{Setting, format_size};
 use crate::filesystem::uncache_path;
-use crate::journal::Records;
+use crate::journal::{Record, Records, STALE_MS};
 use crate::script::Notice;
 use crate::state::NodeHandle;
 use crate::stats::clock::notice_steps;
@@ -80,7 +80,7 @@ pub(crate) fn load(
     let needed = format_size(summary.used_memory.div_ceil(1 << 20).saturating_mul(1 << 20));
     let no_room = format!("it needs a --maxmemory of about {needed}, not {}", format_size(limit));
     let mut insistence = None;
-    let replayed = replay(node, reader, &no_room, &mut |done, total| {
+    let replayed = replay(node, reader, summary.unix_ms, &no_room, &mut |done, total| {
         // Without a limit, nothing else frees the keys that the file flushes, or compresses values.
         if limit > 0 && store.budget.used() as u64 > limit {
             let mut keyspace = store.lock_none(0, now());
@@ -141,29 +141,49 @@ fn held_limit(node: &NodeHandle, summary: &Summary) -> u64 {
     if limit > 0 && is_lowered && has_others && earlier > limit { earlier } else { 0 }
 }
 
-/// Takes the first records of a frame. A whole frame would exceed the limit by too much before values are compressed.
-fn split_step<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
-    const STEP_BYTES: usize = 64 << 10;
-    let (all, mut records) = (*rest, Records(rest));
-    while all.len() - records.0.len() < STEP_BYTES && records.next().is_some() {}
-    *rest = records.0;
-    &all[..all.len() - rest.len()]
+/// The first records of a frame. A whole frame would exceed the limit by too much before values are compressed.
+struct Step<'a> {
+    block: &'a [u8],
+    /// About when the last one was written, in Unix milliseconds, or 0 if none of them tells.
+    unix_ms: u64,
 }
 
+fn split_step<'a>(rest: &mut &'a [u8]) -> Step<'a> {
+    const STEP_BYTES: usize = 64 << 10;
+    let (all, mut records, mut unix_ms) = (*rest, Records(rest), 0);
+    while all.len() - records.0.len() < STEP_BYTES
+        && let Some(record) = records.next()
+    {
+        if let Ok(Record::Time(time)) = record {
+            unix_ms = time + STALE_MS;
+        }
+    }
+    *rest = records.0;
+    Step { block: &all[..all.len() - rest.len()], unix_ms }
+}
+
+/// Applies a file whose last moment is `end_unix_ms`. The time since then does not count as idle time of its keys.
 fn replay(
     node: &NodeHandle,
     mut reader: Reader<BufReader<File>>,
+    end_unix_ms: u64,
     no_room: &str,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<()> {
     let (mut replay, mut libraries) = (Replay::new(node), BTreeMap::new());
     replay.set_shift(-notice_steps());
+    let (began_ms, mut reached_unix_ms) = (node.server.now_us() / 1000, 0);
     loop {
         let (offset, end) = (reader.offset, reader.end);
         match reader.next()? {
             Some(Frame::Records(mut rest)) => {
                 while !rest.is_empty() {
-                    let block = split_step(&mut rest);
+                    let Step { block, unix_ms } = split_step(&mut rest);
+                    if unix_ms > reached_unix_ms {
+                        reached_unix_ms = unix_ms;
+                        let before_end_ms = end_unix_ms.saturating_sub(unix_ms);
+                        replay.set_time_of_use(began_ms.saturating_sub(before_end_ms));
+                    }
                     let refused =
                         replay.apply(&node.server, block).map_err(|_| anyhow!(damaged(offset)))?;
                     ensure!(refused == 0, "{no_room}");

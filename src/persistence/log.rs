@@ -12,6 +12,7 @@ use super::format::Rounds;
 use super::{kept, watermark};
 use crate::config::Setting;
 use crate::config::file::named_snapshot;
+use crate::feature::Feature;
 use crate::filesystem::{Draft, deferred, uncache_path};
 use crate::state::durability::replication::Outflow;
 use crate::state::{LogFailure, NodeHandle, Server, SyncPolicy};
@@ -207,7 +208,11 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     /// Writes what has changed, and syncs if that is due, or somebody waits for it.
     fn write(&mut self, is_awaited: bool) -> Result<()> {
         let (node, Some(file)) = (self.node, &mut self.file) else { return Ok(()) };
-        if file.is_behind(self.outflow) {
+        file.journal.record_uses(node.server.metadata.supports(Feature::RecordedUses));
+        // Nobody waits for the records of reads, so these are written once a second.
+        let has_uses =
+            file.journal.has_records() && (is_awaited || file.round.1.elapsed() >= SECOND);
+        if file.is_behind(self.outflow) || has_uses {
             file.append(node, self.outflow)?;
         } else if !is_awaited {
             file.attest()?;

@@ -15,10 +15,11 @@ pub(crate) use backlog::Retained;
 
 use super::pace::Pace;
 use crate::cluster::{ELECTION_MAX_MS, Member};
+use crate::feature::Feature;
 use crate::journal::{Reader, frame};
 use crate::slot::SlotSet;
-use crate::state::NodeHandle;
 use crate::state::durability::replication::{Keeper, Kind, Outflow, Phase, Verdict, next_position};
+use crate::state::{NodeHandle, Server};
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
 use anyhow::{Result, bail};
@@ -294,9 +295,15 @@ impl Task {
     /// Sends what has changed.
     async fn begin_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
+        let Server { metadata, channels, .. } = &*self.node.server;
+        backlog.journal.record_uses(metadata.supports(Feature::RecordedUses));
         let (round, mut notes, position) = backlog.journal.cut(|| {
             self.outflow.cut().map(|(round, mut notes)| {
                 self.node.completions.end_round(&mut notes);
+                if metadata.supports(Feature::MessageBacklogs) {
+                    let note = |note: &[u8]| frame::note(&mut notes, Kind::Messages as u8, note);
+                    channels.end_round(&self.outflow.rounds, note);
+                }
                 (round, notes, next_position())
             })
         })?;

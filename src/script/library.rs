@@ -8,7 +8,7 @@ use sha1::{Digest as _, Sha1};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const BAD_NAME: Error = Error::new(
     "ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long",
@@ -106,6 +106,8 @@ pub(super) const BYTES_MAX: usize = 64 << 20;
 pub(super) const TOO_LARGE: &str = "ERR the libraries are too large";
 /// Maximum number of removed libraries whose names are remembered, unless one change removes more.
 const REMOVED_MAX: usize = 1_000;
+/// How long a client may take to send the same change to each primary.
+const REPEATED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The state of a library, as servers send it to each other.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -126,6 +128,13 @@ impl Notice {
     }
 }
 
+/// A change of a library that has come from another server.
+struct Followed {
+    at: Instant,
+    /// `None` for a removal.
+    digest: Option<Digest>,
+}
+
 #[derive(Default)]
 struct State {
     list: LibraryList,
@@ -133,6 +142,8 @@ struct State {
     removed: BTreeMap<String, u64>,
     /// The time of the latest known change, on this or another server.
     latest: u64,
+    /// The latest changes that have come from other servers, by name.
+    followed: BTreeMap<String, Followed>,
     /// A checksum of the names and texts.
     digest: u64,
 }
@@ -242,6 +253,15 @@ impl Libraries {
     pub(crate) fn copy(&self) -> Self {
         let state = Mutex::new(State { list: self.all(), ..State::default() });
         Libraries { state, ..Libraries::default() }
+    }
+
+    /// Returns whether a library has just got this code from another server, or has just been removed by one for `None`.
+    /// This holds once: a cluster-aware client sends its change to each primary, where it may have spread already.
+    pub(crate) fn take_followed(&self, name: &str, code: Option<&[u8]>) -> bool {
+        let (mut state, wanted) = (self.state(), code.map(digest));
+        let current = state.list.iter().find(|it| it.name == name).map(|it| it.digest);
+        let is_same = |it: &Followed| it.digest == wanted && it.at.elapsed() < REPEATED_WITHIN;
+        current == wanted && state.followed.remove(name).is_some_and(|it| is_same(&it))
     }
 
     /// Returns the number of changes.
@@ -381,6 +401,10 @@ impl Libraries {
         }
         let mut next = (*state.list).clone();
         next.retain(|own| own.name != notice.name);
+        state.followed.retain(|_, it| it.at.elapsed() < REPEATED_WITHIN);
+        let followed =
+            Followed { at: Instant::now(), digest: library.as_ref().map(|it| it.digest) };
+        state.followed.insert(notice.name.clone(), followed);
         if let Some(library) = library {
             library.stamp.store(notice.stamp, Relaxed);
             let clashing = next.iter().filter(|own| library.clashes(own).is_some());

@@ -141,6 +141,8 @@ fn may_reveal(found: Found) -> bool {
     let row = found.row;
     row.flags & (flag::READONLY | flag::READS_ALL | flag::READS_FUNCTIONS | flag::REPLICAS) != 0
         || may_write(found)
+        // A message is lost with its primary until the standby has it.
+        || row.has(flag::MAY_REPLICATE)
         || !row.keys.is_none()
         || (row.lock != Lock::None && row.flags & (flag::LOADING | flag::ALLOW_BUSY) == 0)
 }

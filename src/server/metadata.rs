@@ -84,6 +84,7 @@ pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: A
     let patience = match server.role {
         Role::Coordinator => FIRST_GRANT,
         Role::Node if found.row.keys.is_none() => 2 * FIRST_GRANT,
+        Role::Node if expects_grant(server) => Duration::ZERO,
         Role::Node => return false,
     };
     // Its user may be one that this member has yet to learn of.
@@ -92,15 +93,19 @@ pub(super) fn postpone(server: &Server, session: &Session, found: Found, args: A
         || refusal(server, session, found).is_some())
         && (server.started.elapsed() < patience
             || server.withholds_keys() && server.phase() == Phase::Draining
-            || server.role == Role::Coordinator
-                && (server.hides_failovers() || server.process.is_alone())
-                && !server.withholds_keys()
-                && server.expects_renewal(server.metadata.granted_until_ms()))
+            || expects_grant(server))
         && !server.is_stopping();
     if waits {
         retry_soon(session);
     }
     waits
+}
+
+/// Returns whether the doubt should end soon, with the next leader's grant.
+pub(super) fn expects_grant(server: &Server) -> bool {
+    (server.hides_failovers() || server.process.is_alone())
+        && !server.withholds_keys()
+        && server.expects_renewal(server.metadata.granted_until_ms())
 }
 
 pub(crate) fn retry_soon(session: &Session) {

@@ -1,16 +1,21 @@
 //! Subscriptions (SUBSCRIBE and related commands), and the delivery of messages to subscribers.
 
+mod backlog;
+mod inheritance;
 pub(super) mod outbox;
 pub(super) mod topic;
 
 use super::Client;
+use crate::journal::Rounds;
 use crate::resp::{Proto, put_bulk};
 use crate::short;
+use backlog::{Backlog, Inherited};
 use bytes::BytesMut;
 use outbox::Outbox;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use topic::{Publication, Subscription, Topic};
 
 /// A table with room for no more names than this is searched without hashing.
@@ -26,7 +31,25 @@ const NAME_MEMORY: usize = 200;
 struct Subscriber {
     client: Arc<Client>,
     audience: u64,
+    /// Its place in the order in which the server's subscriptions have begun.
+    number: u64,
     shortcut: Option<Arc<Shortcut>>,
+    backlog: Option<Arc<Backlog>>,
+}
+
+impl Subscriber {
+    #[inline(always)]
+    fn push(&self, head: &[u8], rest: &[u8]) {
+        if let Some(backlog) = &self.backlog {
+            backlog.append(head, rest);
+        }
+        self.client.push(head, rest);
+    }
+
+    /// Has the standby follow a change of this subscription.
+    fn note_change(&self, topic: Topic, name: &[u8]) {
+        self.backlog.iter().for_each(|backlog| backlog.note_change(topic, name));
+    }
 }
 
 /// Takes the messages for the connection of a local coordinator straight to that coordinator's subscribers.
@@ -68,11 +91,20 @@ impl Subscribers {
         first.or_else(|| self.others.get_mut(&client))
     }
 
+    fn get(&self, client: u64) -> Option<&Subscriber> {
+        let first = self.first.as_ref().filter(|first| first.client.id == client);
+        first.or_else(|| self.others.get(&client))
+    }
+
+    fn take(&mut self, client: u64) -> Option<Subscriber> {
+        self.first
+            .take_if(|first| first.client.id == client)
+            .or_else(|| self.others.remove(&client))
+    }
+
     /// Removes a subscriber. Returns whether there are others.
     fn remove(&mut self, client: u64) -> bool {
-        if self.first.take_if(|first| first.client.id == client).is_none() {
-            self.others.remove(&client);
-        }
+        self.take(client);
         self.first.is_some() || !self.others.is_empty()
     }
 
@@ -81,12 +113,13 @@ impl Subscribers {
     fn send(&self, topic: Topic, body: &[u8]) -> u64 {
         // A coordinator tells of clients that have left a moment later.
         let mut left = 0;
-        let count = self.push_each(|Subscriber { client, shortcut, audience }| {
-            match shortcut.as_ref().and_then(|it| (it.deliver)(topic, body)) {
-                Some(receivers) => left += audience.saturating_sub(receivers),
-                None => _ = client.push(topic.head(client.proto()), body),
-            }
-        });
+        let count =
+            self.push_each(|subscriber @ Subscriber { client, shortcut, audience, .. }| {
+                match shortcut.as_ref().and_then(|it| (it.deliver)(topic, body)) {
+                    Some(receivers) => left += audience.saturating_sub(receivers),
+                    None => subscriber.push(topic.head(client.proto()), body),
+                }
+            });
         count - left
     }
 
@@ -131,6 +164,12 @@ pub struct Channels {
     has_nodes: bool,
     /// What these nodes have to be told.
     pub(crate) outbox: Outbox,
+    /// The number of subscriptions that have begun.
+    begun: AtomicU64,
+    /// At a standby: the backlogs of its primary, by id.
+    inherited: Mutex<HashMap<u64, Inherited>>,
+    /// Until when coordinators may come back for their backlogs after a takeover, or 0.
+    awaited_until_ms: AtomicU64,
 }
 
 /// What the lock of [`Channels`] protects.
@@ -140,9 +179,17 @@ struct Table {
     subscribers: [ByName; 3],
     encoder: Encoder,
     shortcut: Option<Arc<Shortcut>>,
+    backlogs: Vec<Arc<Backlog>>,
+    /// The rounds of the last stream to a standby, and the ids of the backlogs that streams have carried.
+    rounds: Option<Arc<Rounds>>,
+    noted: BTreeSet<u64>,
 }
 
 impl Table {
+    fn backlog_of(&self, client: &Client) -> Option<&Arc<Backlog>> {
+        self.backlogs.iter().find(|backlog| backlog.state.lock().client.id == client.id)
+    }
+
     /// Sends a message to the subscribers of exactly this channel. Returns their number.
     #[inline(always)]
     fn publish(&mut self, topic: Topic, message: &Publication<'_>) -> u64 {
@@ -182,8 +229,8 @@ impl Encoder {
             }
             return bodies.iter().fold(0, |_, body| to.send(topic, &[&pattern[..], body].concat()));
         }
-        let count = to.push_each(|Subscriber { client, .. }| {
-            let proto = client.proto();
+        let count = to.push_each(|subscriber| {
+            let proto = subscriber.client.proto();
             let messages = &mut self.0[usize::from(proto == Proto::Resp3)];
             if messages.is_empty() {
                 for body in bodies {
@@ -194,7 +241,7 @@ impl Encoder {
                     messages.extend_from_slice(body);
                 }
             }
-            client.push(&[], messages);
+            subscriber.push(&[], messages);
         });
         self.clear();
         count
@@ -220,7 +267,14 @@ struct Receivers<'a> {
 impl Channels {
     /// Creates the subscriptions of a server. `has_nodes` says whether nodes publish the messages.
     pub fn new(has_nodes: bool) -> Self {
-        Channels { table: Mutex::default(), has_nodes, outbox: Outbox::default() }
+        Channels {
+            table: Mutex::default(),
+            has_nodes,
+            outbox: Outbox::default(),
+            begun: AtomicU64::new(0),
+            inherited: Mutex::default(),
+            awaited_until_ms: AtomicU64::new(0),
+        }
     }
 
     /// Records that the nodes may have to know of another number of subscribers.
@@ -241,9 +295,17 @@ impl Channels {
 
     /// Adds a subscription, which the client must not have yet, unless it is about to end.
     pub fn add(&self, topic: Topic, name: &[u8], client: &Arc<Client>) {
-        let shortcut = self.table.lock().shortcut.clone().filter(|it| it.client == client.id);
-        let subscriber = Subscriber { client: client.clone(), audience: 1, shortcut };
-        self.of(topic).entry(name.to_vec()).or_default().add(subscriber);
+        let mut table = self.table.lock();
+        let subscriber = Subscriber {
+            client: client.clone(),
+            audience: 1,
+            number: self.begun.fetch_add(1, Relaxed) + 1,
+            shortcut: table.shortcut.clone().filter(|it| it.client == client.id),
+            backlog: table.backlog_of(client).cloned(),
+        };
+        subscriber.note_change(topic, name);
+        table.subscribers[topic as usize].entry(name.to_vec()).or_default().add(subscriber);
+        drop(table);
         self.note_change(topic, name);
     }
 
@@ -274,6 +336,7 @@ impl Channels {
     pub fn remove(&self, topic: Topic, name: &[u8], client: u64) {
         let mut all = self.of(topic);
         let Some(subscribers) = all.get_mut(name) else { return };
+        subscribers.get(client).inspect(|subscriber| subscriber.note_change(topic, name));
         if !subscribers.remove(client) {
             all.remove(name);
         }
@@ -286,6 +349,7 @@ impl Channels {
         let mut all = self.of(topic);
         if let Some(subscriber) = all.get_mut(name).and_then(|all| all.find(client)) {
             subscriber.audience = audience;
+            subscriber.note_change(topic, name);
         }
     }
 
@@ -364,6 +428,21 @@ impl Channels {
     /// Returns their number.
     pub fn forward(&self, topic: Topic, name: &[u8], body: &[u8]) -> u64 {
         find(&self.of(topic), name).map_or(0, |subscribers| subscribers.send(topic, body))
+    }
+
+    /// Returns the number of subscriptions that have begun so far.
+    #[inline]
+    pub(crate) fn begun(&self) -> u64 {
+        self.begun.load(Relaxed)
+    }
+
+    /// Passes on a message like [`Channels::forward`], but only to the first `begun` subscriptions: the message may be
+    /// older than the others.
+    pub(crate) fn forward_late(&self, topic: Topic, name: &[u8], body: &[u8], begun: u64) -> u64 {
+        let all = self.of(topic);
+        let subscribers = find(&all, name).into_iter().flat_map(Subscribers::iter);
+        let earlier = subscribers.filter(|subscriber| subscriber.number <= begun);
+        earlier.map(|it| it.push(topic.head(it.client.proto()), body)).count() as u64
     }
 
     /// Returns what publishing to a channel or shard channel would return.

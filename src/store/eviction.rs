@@ -226,32 +226,37 @@ impl Eviction {
         }
     }
 
-    /// Sets the access history of a new entry: seconds since the last use, or the use counter.
-    pub(super) fn note_uses(
+    /// Sets for how many seconds a new entry has not been used, and moves it to its place in the order.
+    pub(super) fn set_idle(
         &mut self,
         (entries, index): (&mut Entries, &Index),
         (hash, handle): (u64, u32),
-        (idle_s, frequency): (Option<u64>, Option<u8>),
+        idle_s: u64,
         now: u64,
     ) {
+        self.order.settle(entries);
+        entries.set_stamp(handle, stamp::idle(entries.stamp(handle), now, idle_s));
+        // Under `volatile-lru` and `volatile-lrm`, keys that do not expire are in no list.
+        if entries.meta(handle).list() != list::NONE && idle_s > 0 {
+            let anchors = self.anchors.get_or_insert_default();
+            anchors.reorder((&mut self.order, entries, index), (hash, handle), now);
+        }
+    }
+
+    /// Sets the use counter of an entry, if the policy has one.
+    pub(super) fn set_frequency(
+        &self,
+        entries: &mut Entries,
+        handle: u32,
+        frequency: u8,
+        now: u64,
+        budget: &Budget,
+    ) {
         let before = entries.stamp(handle);
-        match (idle_s, frequency) {
-            (_, Some(count)) if self.policy.is_lfu() => {
-                entries.set_stamp(handle, stamp::with_count(now, count));
-            }
-            (Some(idle_s), _) if !self.policy.is_lfu() => {
-                self.order.settle(entries);
-                entries.set_stamp(handle, stamp::idle(before, now, idle_s));
-                // Under `volatile-lru` and `volatile-lrm`, keys that do not expire are in no list.
-                if entries.meta(handle).list() != list::NONE && idle_s > 0 {
-                    let anchors = self.anchors.get_or_insert_default();
-                    anchors.reorder((&mut self.order, entries, index), (hash, handle), now);
-                }
-            }
-            (_, Some(uses)) if self.policy == Policy::AllkeysS3fifo => {
-                entries.set_stamp(handle, stamp::with_uses(before, uses.min(USES_MAX)));
-            }
-            _ => {}
+        if self.policy.is_lfu() {
+            entries.set_stamp(handle, stamp::with_count(before, frequency, now, budget.decay()));
+        } else if self.policy == Policy::AllkeysS3fifo {
+            entries.set_stamp(handle, stamp::with_uses(before, frequency.min(USES_MAX)));
         }
     }
 

@@ -60,6 +60,14 @@ pub(crate) trait Recorder: Send + Sync {
         false
     }
 
+    /// Returns whether it records uses of keys.
+    fn wants_uses(&self) -> bool {
+        false
+    }
+
+    /// Records that a key was used, with its counter if the policy has one. Such a record may be dropped.
+    fn used(&self, _key: ChangedKey<'_>, _frequency: Option<u8>) {}
+
     /// Records that a database, or each one, is flushed.
     fn flush(&self, db: Option<u8>);
 

@@ -10,6 +10,7 @@ mod readers;
 mod room;
 mod sampling;
 mod sizes;
+mod uses;
 
 pub(super) use change::changed;
 pub(super) use compress::{Effort, Job};
@@ -122,6 +123,7 @@ pub struct Shard {
     pub(super) buffer: Vec<u8>,
     /// Which values are still to be compressed.
     pub(super) backlog: compress::Backlog,
+    pace: uses::Pace,
     pub(super) parts: Common,
 }
 
@@ -167,6 +169,7 @@ impl Shard {
             garbage: Vec::new(),
             buffer: Vec::new(),
             backlog: compress::Backlog::default(),
+            pace: uses::Pace::default(),
             parts,
         };
         shard.charge(budget);
@@ -215,16 +218,22 @@ impl Shard {
             value: self.entries.lazy(handle),
             expires_at: (expires_at != 0).then_some(expires_at),
             idle_s: super::eviction::stamp::idle_s(stamp, now),
-            frequency: match budget.policy() {
-                Policy::AllkeysS3fifo => Some(self.entries.uses(handle)),
-                policy if policy.is_lfu() => {
-                    Some(super::eviction::stamp::count(stamp, now, budget.decay()))
-                }
-                _ => None,
-            },
+            frequency: self.frequency(handle, now, budget),
             charged: self.entries.reported_charge(handle),
             slack: self.entries.slack(handle),
             form: self.entries.form(handle),
+        }
+    }
+
+    /// Returns the use counter of an entry, if the policy has one.
+    #[inline]
+    fn frequency(&self, handle: u32, now: u64, budget: &Budget) -> Option<u8> {
+        match budget.policy() {
+            Policy::AllkeysS3fifo => Some(self.entries.uses(handle)),
+            policy if policy.is_lfu() => {
+                Some(super::eviction::stamp::count(self.entries.stamp(handle), now, budget.decay()))
+            }
+            _ => None,
         }
     }
 
@@ -265,11 +274,6 @@ impl Shard {
                 false
             }
         }
-    }
-
-    /// Records an access to a key.
-    pub(super) fn touch(&mut self, handle: u32, touch: Touch, now: u64, budget: &Budget) {
-        self.eviction.used(&mut self.entries, handle, touch, now, budget);
     }
 
     /// Writes a key; `found` is its current entry, if any.

@@ -28,6 +28,7 @@ impl Store {
             more |= shard.clean_up_readers(&self.budget);
             large += shard.large_bytes();
             shard.report_reads();
+            shard.pace_uses(now);
             self.note_tail(index, &shard, now);
             if rearm >> index & 1 == 1 {
                 shard.rearm();

@@ -176,8 +176,17 @@ fn each_kind_raises_its_alert() {
         ("withdrawn", "LarderServerWithdrawn"),
         ("same_zone", "LarderStandbyInSameZone"),
     ];
+    let slow = serde_json::json!({
+        "input_series": [{"series": r#"larder_slow_machine{instance="a",machine="m"}"#, "values": "1"}],
+        "promql_expr_test": [{
+            "expr": r#"count by (machine) (ALERTS{alertname="LarderSlowMachine",alertstate="firing"})"#,
+            "eval_time": "0s",
+            "exp_samples": [{"labels": r#"{machine="m"}"#, "value": 1}],
+        }],
+    });
+    let tests = Vec::from_iter(tests.map(case).into_iter().chain([slow]));
     let file = tempfile::NamedTempFile::new().unwrap();
-    let text = serde_json::json!({"rule_files": [rules], "tests": tests.map(case)});
+    let text = serde_json::json!({"rule_files": [rules], "tests": tests});
     std::fs::write(&file, format!("{text:#}")).unwrap();
     let tested =
         Command::new("promtool").args(["test", "rules"]).arg(file.path()).output().unwrap();

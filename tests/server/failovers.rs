@@ -1,8 +1,10 @@
 //! A machine fails, and the clients of the others notice only a pause. Each client has keys of its own, so it knows every
-//! reply: an error, a lost write and a repeated one all fail the test.
+//! reply: an error, a lost write and a repeated one all fail the test. So do a lost or repeated message, and a closed
+//! subscriber.
 //!
 //! `LARDER_HISTORY_SECONDS=600 tests/run server::failovers` repeats the faults for that long.
 
+use super::subscribers::Audience;
 use super::*;
 use crate::cluster::load::{Stop, seed_and_seconds};
 use std::sync::Arc;
@@ -200,7 +202,7 @@ fn outlast(site: &Site, flags: &str, setup: impl FnOnce(&mut Conn), faults: &[Fa
                 site.set_dropped(other, failed, is_cut);
             }
         };
-        let clients = Clients::start(site, &others);
+        let (clients, audience) = (Clients::start(site, &others), Audience::start(site, &others));
         let doomed = lock_slots(site, failed);
         site.wait_even(&[1, 2, 3]);
         println!("{fault:?} {failed}, leader: {is_leader}");
@@ -223,6 +225,7 @@ fn outlast(site: &Site, flags: &str, setup: impl FnOnce(&mut Conn), faults: &[Fa
         }
         site.wait_even(&[1, 2, 3]);
         clients.check(&servers);
+        audience.check(&servers);
     }
 }
 

@@ -65,7 +65,9 @@ fn redisson(setup: &Setup) -> Vec<String> {
         assert_eq!(conn.cmd("PING").text(), "PONG");
         masters.insert(texts(&conn.cmd(ADDRESS)));
         for other in conn.cmd("SENTINEL SLAVES mymaster").items() {
-            assert!(other.field("master-host").is_some());
+            assert!(
+                other.field("master-host").is_some() && other.field("master-link-status").is_some()
+            );
         }
         for other in conn.cmd("SENTINEL SENTINELS mymaster").items() {
             let [ip, port, flags] =

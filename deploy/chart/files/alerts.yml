@@ -43,6 +43,10 @@ groups:
         for: 1m
         annotations:
           summary: "a server cannot reach all nodes, and its clients are sent elsewhere: see `larder cluster status`"
+      - alert: LarderSlowMachine
+        expr: max by (machine) (larder_slow_machine) == 1
+        annotations:
+          summary: "{{ $labels.machine }} holds up all servers: check its CPU, memory, disk and network, or stop its server"
       - alert: LarderVoterDown
         expr: max(larder_warning{kind="voter_down"}) == 1
         for: 1m

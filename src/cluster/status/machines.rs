@@ -92,6 +92,9 @@ pub(crate) struct Register {
     /// The coordinators that reach fewer nodes than another one, and so are to get no clients.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) withdrawn: Vec<NodeId>,
+    /// The machines that hold up the others.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) slow: Vec<String>,
 }
 
 /// Where a member runs.

@@ -46,6 +46,9 @@ pub(crate) struct Warning {
     pub(crate) kind: String,
     /// What is wrong, and what to do.
     pub(crate) text: String,
+    /// The machine that holds up the others, in a warning of that kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) machine: Option<String>,
 }
 
 impl Warning {
@@ -63,7 +66,8 @@ impl Warning {
     const DISK_FAILING: &str = "disk_failing";
     const OUTDATED_DUMP: &str = "outdated_dump";
     const WITHDRAWN: &str = "withdrawn";
-    pub(crate) const KINDS: [&str; 14] = [
+    const SLOW_MACHINE: &str = "slow_machine";
+    pub(crate) const KINDS: [&str; 15] = [
         Self::VOTER_DOWN,
         Self::WRONG_JOIN,
         Self::MIXED_POLICIES,
@@ -78,10 +82,19 @@ impl Warning {
         Self::DISK_FAILING,
         Self::OUTDATED_DUMP,
         Self::WITHDRAWN,
+        Self::SLOW_MACHINE,
     ];
 
     pub(crate) fn new(kind: &str, text: String) -> Self {
-        Warning { kind: kind.to_owned(), text }
+        Warning { kind: kind.to_owned(), text, machine: None }
+    }
+
+    pub(crate) fn of_slow_machine(machine: &str) -> Self {
+        let text = format!(
+            "the machine {machine} answers much more slowly than the others, and holds up requests at all servers: check \
+             its CPU, memory, disk and network and its slow log, or stop its server so that the others take over its keys"
+        );
+        Warning { machine: Some(machine.to_owned()), ..Warning::new(Self::SLOW_MACHINE, text) }
     }
 
     /// Warns of the coordinators at these addresses, if there are any.

@@ -150,8 +150,7 @@ pub(crate) fn keys(
         if keyspace.make_room(name.len() + value.len()).is_ok()
             && keyspace.put(name, value.into(), expiry).is_ok()
         {
-            let idle_s = frequency.is_none().then_some(idle_s);
-            keyspace.note_uses(name, idle_s, frequency);
+            keyspace.note_uses(name, Some(idle_s), frequency);
         } else {
             StringCopy { value: b"", ..copy }.append(&mut refused);
         }

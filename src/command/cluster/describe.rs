@@ -294,7 +294,9 @@ impl Topology {
             reply.bulk(value.as_bytes());
         }
         reply.bulk(b"replication-offset");
-        reply.int(node.offset as i64);
+        // Clients take a replica with the offset 0 for one that has no keys yet.
+        let has_keys = matches!(node.duty, Duty::Owner | Duty::InSync(_));
+        reply.int(node.offset.max(has_keys.into()) as i64);
         reply.bulk(b"health");
         let health = match node.duty {
             _ if !is_online => "fail",

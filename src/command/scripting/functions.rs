@@ -111,6 +111,18 @@ fn check_count(args: Args<'_>, most: usize) -> Result<(), Error> {
     Err(Error::from_parts(&[text, args.at(1), b"'. Try FUNCTION HELP."]))
 }
 
+/// Returns whether a cluster-aware client's change of a library has reached this node from another primary already.
+fn has_spread(cx: &Context<'_, '_>, name: &str, code: Option<&[u8]>) -> bool {
+    cx.server.member().is_some()
+        && !cx.session.is_routed()
+        && cx.server.scripts.libraries.take_followed(name, code)
+}
+
+/// Does the same for a library that is to be loaded, and returns its name.
+fn spread_library(cx: &Context<'_, '_>, code: &[u8]) -> Option<String> {
+    Metadata::parse(code).ok().map(|it| it.name).filter(|name| has_spread(cx, name, Some(code)))
+}
+
 /// FUNCTION LOAD.
 pub(crate) fn load(
     cx: &mut Context<'_, '_>,
@@ -118,7 +130,9 @@ pub(crate) fn load(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let server: &Server = cx.server;
-    reply.bulk(load_into((server, &server.scripts.libraries), args)?.as_bytes());
+    let loaded = load_into((server, &server.scripts.libraries), args);
+    let name = loaded.or_else(|error| spread_library(cx, args.at(2)).ok_or(error))?;
+    reply.bulk(name.as_bytes());
     Ok(())
 }
 
@@ -145,7 +159,8 @@ pub(crate) fn delete(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if !cx.server.scripts.libraries.remove(args.at(2)) {
+    let name = String::from_utf8_lossy(args.at(2));
+    if !cx.server.scripts.libraries.remove(args.at(2)) && !has_spread(cx, &name, None) {
         return Err(Error::new("ERR Library not found"));
     }
     note_libraries(cx.server);
@@ -293,7 +308,15 @@ pub(crate) fn restore(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let server: &Server = cx.server;
-    restore_into((server, &server.scripts.libraries), args)?;
+    if let Err(error) = restore_into((server, &server.scripts.libraries), args) {
+        // Libraries that are restored together also spread together.
+        let codes = dump::decode_libraries(args.at(2)).unwrap_or_default();
+        let appends = args.len() == 3 || args.len() == 4 && args.is(3, "APPEND");
+        if !appends || codes.is_empty() || !codes.iter().all(|it| spread_library(cx, it).is_some())
+        {
+            return Err(error);
+        }
+    }
     reply.ok();
     Ok(())
 }

@@ -17,7 +17,7 @@ use super::lag::Lag;
 use super::libraries::{Comparison, Peer};
 use super::login::{Node, is_unknown};
 use super::settings::Settings;
-use crate::cluster::NodeId;
+use crate::cluster::{NodeId, now_ms};
 use crate::config::Setting;
 use crate::net::Stream;
 use crate::resp::{ErrorCode, Proto};
@@ -463,6 +463,9 @@ impl Control {
             let silent = || anyhow!("did not answer within {} ms", patience.as_millis());
             let mut answers = answered.unwrap_or_else(|| Err(silent()))?;
             self.lag().note(asked.elapsed());
+            if let (Some(id), Some(cluster)) = (self.id, self.server.cluster_handle()) {
+                cluster.round_trips.note(id, asked.elapsed().as_millis(), now_ms());
+            }
             if let Some(closed) = answers.pop_if(|_| asks_closed) {
                 self.tracking().note(&closed);
             }

@@ -2,8 +2,9 @@
 
 use super::super::wire::Request;
 use super::Driver;
+use crate::cluster::status::delays::{Delay, Witness, slow_machines};
 use crate::cluster::status::machines::{Endpoint, Register};
-use crate::cluster::{HEARTBEAT_MS, Role};
+use crate::cluster::{HEARTBEAT_MS, MemberState, NodeId, Role, Status};
 use crate::command::announce_masters;
 use crate::config::Setting;
 use crate::membership::network::connections::Connections;
@@ -12,6 +13,30 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Members that fall silent together have all been silent for this long when the first one counts as down.
 const RECENT_MS: u64 = 2 * HEARTBEAT_MS;
+
+/// Returns the machines that hold up the others, by the delays that the members report.
+fn find_slow(
+    register: &Register,
+    status: &Status,
+    delays_of: impl Fn(NodeId) -> Vec<Delay>,
+) -> Vec<String> {
+    let up = status.members.iter().filter(|member| member.state != MemberState::Down);
+    let delays: Vec<_> = up.clone().map(|member| delays_of(member.id)).collect();
+    if delays.iter().all(Vec::is_empty) {
+        return Vec::new();
+    }
+    let locations = register.locations(status);
+    let witnesses = up.zip(&delays).filter_map(|(member, delays)| {
+        Some(Witness {
+            id: member.id,
+            location: locations.get(&member.id)?,
+            is_coordinator: member.role == Role::Coordinator,
+            has_slots: member.slots > 0,
+            delays,
+        })
+    });
+    slow_machines(&witnesses.collect::<Vec<_>>(), &register.slow)
+}
 
 impl<N: Connections> Driver<N> {
     /// Does the periodic work of the authority.
@@ -62,6 +87,12 @@ impl<N: Connections> Driver<N> {
         }
         if now >= decides.spread_ms {
             decides.spread_ms = now + HEARTBEAT_MS;
+            let delays_of = |id| match id == own {
+                true => self.cluster.round_trips.delays(now),
+                false => self.network.holding(id).map(|it| it.delays).unwrap_or_default(),
+            };
+            let slow = view.status.as_ref().map(|status| find_slow(&register, status, delays_of));
+            register.slow = slow.unwrap_or_default();
             for owner in decides.authority.failing_owners() {
                 tracing::warn!(%owner, "the disk of an owner fails: its standby takes over");
                 self.network.ask(owner, Request::Failover);

@@ -143,6 +143,11 @@ impl Replica {
                 .server
                 .cluster_handle()
                 .and_then(|it| it.service.borrow().unreachable_nodes(now)),
+            delays: self
+                .server
+                .cluster_handle()
+                .map(|it| it.round_trips.delays(now))
+                .unwrap_or_default(),
         }
     }
 

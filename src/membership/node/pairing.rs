@@ -399,14 +399,21 @@ impl Driver {
             self.node.saves.note_recovery(age_s);
         } else if is_standby {
             self.node.completions.take_over();
+            self.server.channels.take_over(self.server.now_us() / 1000);
         }
         self.node.completions.forget_notes();
+        self.server.channels.forget_notes();
+        let (heritage, tickets) = self.pairing.bequest.take();
+        if is_standby {
+            // Keys expire from now on, and hidden ones would do so without a notification.
+            self.hidden = SlotSet::all().without(&heritage.slots());
+            self.node.store.hide(&self.hidden);
+        }
         // Transactions may be applied from now on.
         estate.void(false);
         self.own_store();
         inheritance::take_over(&self.node);
         self.node.ledger.thaw();
-        let (heritage, tickets) = self.pairing.bequest.take();
         self.cluster.imports.restore(tickets);
         let actions = self.lease.promote(now_ms(), heritage);
         self.resting = self.lease.retained();

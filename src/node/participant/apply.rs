@@ -58,7 +58,10 @@ fn lock<'a>(store: &'a Store, work: &Work, now: u64) -> Keyspace<'a> {
     let keys = keys.chain(work.reads.iter().map(|(_, key)| &key[..]));
     let keys =
         keys.chain(work.layers.values().flat_map(|layer| layer.leases.keys()).map(Vec::as_slice));
-    store.lock_keys(0, now, keys.chain(work.originals.keys().map(|(_, key)| &key[..])))
+    let mut keys = keys.chain(work.originals.keys().map(|(_, key)| &key[..])).peekable();
+    // Without any lock, a round could end between the branch's messages and its end, and a standby would repeat them.
+    let any_key = keys.peek().is_none().then_some(&b""[..]);
+    store.lock_keys(0, now, keys.chain(any_key))
 }
 
 /// Admits the writes of a branch, or refuses all of them.

@@ -30,6 +30,9 @@ const FILL_STALL: Duration = Duration::from_secs(5);
 /// Pause between attempts to begin. The standby may get its table later than the owner.
 const RETRY: Duration = Duration::from_millis(20);
 
+/// One round in this time shows the leader whether the standby is slow.
+const TIMED_EVERY: Duration = Duration::from_millis(100);
+
 /// Maximum number of slices in one write.
 const SLICES_MAX: usize = 64;
 
@@ -60,6 +63,9 @@ pub(super) struct Line<'a> {
     ticks: Interval,
     silence: Duration,
     window: Window,
+    standby: cluster::NodeId,
+    /// When the time of a round was last passed on to the membership.
+    timed: Instant,
 }
 
 impl<'a> Line<'a> {
@@ -80,7 +86,8 @@ impl<'a> Line<'a> {
         let (input, mut ticks) = (Vec::with_capacity(1024), interval(TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (silence, window) = (Duration::ZERO, Window::new(Instant::now()));
-        Ok((Line { node, outflow, stream, input, ticks, silence, window }, kept))
+        let (standby, timed) = (to.id, Instant::now());
+        Ok((Line { node, outflow, stream, input, ticks, silence, window, standby, timed }, kept))
     }
 
     /// Returns how many rounds may be in flight.
@@ -207,7 +214,15 @@ impl<'a> Line<'a> {
         }
         self.outflow.acknowledge(round);
         self.node.replication.count_applied(stream, visited);
-        self.window.note_round(at, Instant::now());
+        let now = Instant::now();
+        self.window.note_round(at, now);
+        if now - self.timed >= TIMED_EVERY
+            && self.node.replication.is_protected()
+            && let Some(cluster) = self.node.server.member()
+        {
+            self.timed = now;
+            cluster.round_trips.note(self.standby, (now - at).as_millis(), cluster::now_ms());
+        }
     }
 
     fn count_silence(&mut self, cx: &mut task::Context<'_>) -> Result<()> {

@@ -115,7 +115,11 @@ impl<S: Service> Connection<S> {
         let listens = || self.session.client.is_subscriber() || self.session.is_monitoring();
         if metadata::is_in_doubt(&self.worker.server, &self.session) && listens() {
             // It may have lost the right to them, and must not miss any without notice.
-            return self.session.client.kill();
+            let client = &self.session.client;
+            return match !client.is_killed() && metadata::expects_grant(&self.worker.server) {
+                true => metadata::retry_soon(&self.session),
+                false => client.kill(),
+            };
         }
         let mut replies = self.replies.borrow_mut();
         let (client, missing) = (&self.session.client, replies.waiting());

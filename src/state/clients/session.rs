@@ -472,6 +472,15 @@ impl Session {
         }
     }
 
+    /// Takes on subscriptions that the server's channels already list for this connection.
+    pub(crate) fn inherit_subscriptions(&mut self, subscriptions: &[(Topic, Vec<u8>)]) {
+        for (topic, name) in subscriptions {
+            self.subscriptions.get_or_insert_default().add(*topic, name);
+        }
+        self.keeps_names = true;
+        self.note_subscriptions();
+    }
+
     /// Ends a subscription, if it exists. See [`crate::state::Channels::end`].
     pub(crate) fn unsubscribe(&mut self, server: &Server, topic: Topic, name: &[u8]) {
         if self.subscriptions.as_mut().is_some_and(|own| own.remove(topic, name)) {
@@ -482,6 +491,9 @@ impl Session {
 
     /// Ends all subscriptions.
     pub(crate) fn unsubscribe_all(&mut self, server: &Server) {
+        if self.client.connection_state.is_coordinator() {
+            server.channels.end_backlog(&self.client);
+        }
         for topic in Topic::ALL {
             for name in self.subscribed(topic) {
                 server.channels_of(&self.client, topic, &name).remove(topic, &name, self.client.id);

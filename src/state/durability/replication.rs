@@ -148,6 +148,11 @@ impl Replication {
         }
     }
 
+    /// Returns whether the store has another node's keys, or is about to get them.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.is_standby.load(SeqCst)
+    }
+
     pub(crate) fn status(&self) -> Status {
         let state = self.state.lock();
         let has_peer = state.status.phase != Phase::None;

@@ -96,6 +96,11 @@ impl Policy {
         any.contains(&self) || [VolatileLru, VolatileLrm, VolatileLfu].contains(&self)
     }
 
+    /// Returns whether it depends on how keys are read.
+    pub(in crate::store) fn observes_reads(self) -> bool {
+        self.observes_keys() && !matches!(self, AllkeysLrm | VolatileLrm)
+    }
+
     /// Returns whether its eviction order contains only keys that expire.
     pub(in crate::store) fn orders_volatile(self) -> bool {
         matches!(self, VolatileLru | VolatileLrm)

@@ -1,36 +1,42 @@
 //! Inserts keys that were last used at another server into the eviction order, at the position of their age.
 //!
-//! A list cannot be searched. So idle times are rounded to classes, and the last key that was inserted with each class is
-//! remembered: the next one belongs beside it. The first key of a class is inserted near the closest of some random
-//! ones. Keys whose idle times differ by less than a quarter may be in either order.
+//! A list cannot be searched. So the times of last use are rounded to classes, and the last key that was inserted with
+//! each class is remembered as its *anchor*: the next one belongs beside it. The first key of a class is inserted near the
+//! closest of the other anchors and some random keys. Keys whose idle times differ by less than 2 % may be in either order.
 
 use crate::store::arena::NONE;
 use crate::store::entry::Entries;
 use crate::store::eviction::order::Order;
 use crate::store::eviction::stamp;
 use crate::store::index::Index;
+use std::collections::BTreeMap;
+use std::ops::Range;
 
-/// Number of classes: four for each bit of an idle time.
-const CLASSES: usize = 4 * 24;
+/// Number of classes for each doubling of the idle time.
+const CLASSES_PER_DOUBLING: u64 = 64;
+/// Beyond this number, every other anchor is dropped. The idle times of one moment have about 1,200 classes.
+const ANCHORS_MAX: usize = 2048;
 /// Number of random buckets in which the first key of a class looks for its neighbour.
 const SAMPLED_BUCKETS: usize = 8;
 /// Maximum number of older keys that an insertion passes. The next one of its class continues from there.
 const STEPS_MAX: usize = 16;
 
-/// The hash and the handle of the last key that was inserted with each class. It may have been removed, moved or used
-/// since.
-pub(in crate::store) struct Anchors([(u64, u32); CLASSES]);
-
-impl Default for Anchors {
-    fn default() -> Self {
-        Anchors([(0, NONE); CLASSES])
-    }
+/// A key that may have been removed, moved or used since it was inserted.
+#[derive(Clone, Copy)]
+struct Anchor {
+    hash: u64,
+    handle: u32,
 }
 
-/// Returns the class of an idle time in seconds: its three highest bits and their position.
-fn class_of(idle_s: u64) -> usize {
-    let shift = idle_s.max(4).ilog2() - 2;
-    (4 * shift as usize + (idle_s >> shift) as usize).min(CLASSES - 1)
+/// The anchors, by the first second of their classes.
+#[derive(Default)]
+pub(in crate::store) struct Anchors(BTreeMap<u64, Anchor>);
+
+/// Returns the seconds of the class of a key that was last used in the second `used_s`.
+fn class_of(used_s: u64, now: u64) -> Range<u64> {
+    let width = 1 << ((now / 1000 - used_s) / CLASSES_PER_DOUBLING).max(1).ilog2();
+    let start = used_s / width * width;
+    start..start + width
 }
 
 impl Anchors {
@@ -43,36 +49,44 @@ impl Anchors {
     ) {
         let list = entries.meta(handle).list();
         order.unlink(entries, handle);
-        let class_at = |handle| class_of(stamp::idle_s(entries.stamp(handle), now));
-        let is_listed = |&handle: &u32| entries.meta(handle).list() == list;
-        let find = |&(hash, handle): &(u64, u32)| {
-            index.find(hash, |found| found == handle).filter(is_listed)
-        };
-        let (class, oldest) = (class_at(handle), order.ends(list).oldest);
-        let anchor = find(&self.0[class]).filter(|&anchor| class_at(anchor) == class);
-        if oldest == NONE || class >= class_at(oldest) {
-            if anchor.is_none() {
-                self.0[class] = (hash, handle);
-            }
+        let used_s =
+            |handle| (now / 1000).saturating_sub(stamp::idle_s(entries.stamp(handle), now));
+        let (class, oldest) = (class_of(used_s(handle), now), order.ends(list).oldest);
+        if self.0.len() >= ANCHORS_MAX {
+            self.0 = std::mem::take(&mut self.0).into_iter().step_by(2).collect();
+        }
+        if oldest == NONE || class.start <= used_s(oldest) {
+            self.0.entry(class.start).or_insert(Anchor { hash, handle });
             return order.push_oldest(entries, list, handle);
         }
-        let mut older = anchor.unwrap_or_else(|| {
-            // Anchors come first, since they are the newest keys of their classes.
-            let mut candidates: Vec<u32> = self.0.iter().filter_map(find).collect();
-            for _ in 0..SAMPLED_BUCKETS {
-                index.visit_random(|bound| fastrand::u32(..bound), |found| candidates.push(found));
+        let is_older = |&at: &u32| entries.meta(at).list() == list && used_s(at) < class.end;
+        let mut older = oldest;
+        while let Some((&start, anchor)) = self.0.range(..=class.start).next_back() {
+            match index.find(anchor.hash, |found| found == anchor.handle).filter(is_older) {
+                Some(found) => {
+                    older = found;
+                    break;
+                }
+                None => _ = self.0.remove(&start),
             }
-            let classes = candidates.into_iter().filter(is_listed).map(|at| (class_at(at), at));
-            let closest = classes.filter(|&(its, _)| its >= class).min_by_key(|&(its, _)| its);
-            closest.map_or(oldest, |(_, closest)| closest)
-        });
+        }
+        if used_s(older) < class.start {
+            for _ in 0..SAMPLED_BUCKETS {
+                let compare = |found| {
+                    if is_older(&found) && used_s(found) > used_s(older) {
+                        older = found;
+                    }
+                };
+                index.visit_random(|bound| fastrand::u32(..bound), compare);
+            }
+        }
         for _ in 0..STEPS_MAX {
             match entries.newer(older) {
-                newer if newer != NONE && class_at(newer) > class => older = newer,
+                newer if newer != NONE && used_s(newer) < class.start => older = newer,
                 _ => break,
             }
         }
-        self.0[class] = (hash, handle);
+        self.0.insert(class.start, Anchor { hash, handle });
         order.insert_after(entries, older, handle);
     }
 }
@@ -87,10 +101,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn classes_are_ordered_and_narrow(one in 0u64..1 << 24, other in 0u64..1 << 24, shift in 0..24) {
-            let (less, more) = (one.min(other) >> shift, one.max(other) >> shift);
-            prop_assert!(class_of(less) <= class_of(more));
-            prop_assert!(class_of(less) < class_of(more) || more <= less + less / 4);
+        fn classes_are_narrow(idle_s in 0u64..1 << 24, shift in 0..24) {
+            let (idle_s, used_s) = (idle_s >> shift, NOW / 1000 - (idle_s >> shift));
+            let class = class_of(used_s, NOW);
+            prop_assert!(class.contains(&used_s) && class.end - class.start <= (idle_s / 64).max(1));
         }
     }
 
@@ -105,8 +119,9 @@ mod tests {
         }
     }
 
-    /// Returns the fraction of all pairs of keys of a shard in which a much younger key is evicted first.
-    fn disorder(store: &Store) -> f64 {
+    /// Returns the fraction of all pairs of keys of a shard in which a key is evicted before one that is older by more
+    /// than a `part` of its idle time.
+    fn disorder(store: &Store, part: u64) -> f64 {
         let (mut wrong, mut pairs) = (0, 0);
         for shard in 0..SHARDS {
             let idle_s = |(_, name): &(u8, Vec<u8>)| -> u64 {
@@ -114,7 +129,7 @@ mod tests {
             };
             let order: Vec<u64> = store.lock(shard).check().0.iter().map(idle_s).collect();
             for (at, first) in order.iter().enumerate() {
-                wrong += order[at..].iter().filter(|&&later| later > first + first / 4).count();
+                wrong += order[at..].iter().filter(|&&later| later > first + first / part).count();
                 pairs += order.len() - at;
             }
         }
@@ -137,8 +152,11 @@ mod tests {
                 ages.sort_unstable_by_key(|&age| std::cmp::Reverse(age));
                 ages.iter().enumerate().for_each(|(number, &age)| add(&store, number, age, false));
                 (KEYS..2 * KEYS).for_each(|number| add(&store, number, age(), true));
-                let disorder = disorder(&store);
-                assert!(disorder < 0.02, "ages {kind}, {own} own keys: {disorder}");
+                let (disorder, most) = match own {
+                    0 => (disorder(&store, 30), 0.0001),
+                    _ => (disorder(&store, 4), 0.02),
+                };
+                assert!(disorder < most, "ages {kind}, {own} own keys: {disorder}");
             }
         }
     }

@@ -56,9 +56,18 @@ pub(in crate::store) fn idle(stamp: u32, now: u64, idle_s: u64) -> u32 {
     used(stamp, now.saturating_sub(idle_s.min(IDLE_MAX.into()) * 1000))
 }
 
-/// Returns the stamp of a key with this counter.
-pub(in crate::store) fn with_count(now: u64, count: u8) -> u32 {
-    seconds(now) << 8 | u32::from(count)
+/// Returns the stamp whose counter is `wanted` at `now`, after the decay since the last use.
+pub(in crate::store) fn with_count(stamp: u32, wanted: u8, now: u64, decay: Decay) -> u32 {
+    let lost = u8::MAX - count(stamp | 0xFF, now, decay);
+    stamp & !0xFF | u32::from(if wanted == 0 { 0 } else { wanted.saturating_add(lost) })
+}
+
+/// Returns whether two stamps have different counters, or lie in different periods of `1 << period_bits` seconds.
+/// `seed` shifts the periods.
+#[inline]
+pub(in crate::store) fn differs(before: u32, after: u32, period_bits: u32, seed: u32) -> bool {
+    let period = |stamp: u32| ((stamp >> 8) + (seed.wrapping_mul(0x9E37_79B1) >> 8)) >> period_bits;
+    before != after && (before as u8 != after as u8 || period(before) != period(after))
 }
 
 /// Returns the counter as it is at `now`, after the decay since the last use.
@@ -103,7 +112,7 @@ mod tests {
     #[test]
     fn a_later_stamp_is_that_of_a_key_used_just_now() {
         let now = 1_763_900_040_000;
-        let hot = with_count(now, 100);
+        let hot = with_count(new(now), 100, now, DECAY);
         for behind in [1, 1000, 90_000, 86_400_000] {
             let before = now - behind;
             assert_eq!((idle_s(hot, before), count(hot, before, DECAY)), (0, 100));
@@ -114,6 +123,16 @@ mod tests {
         let month = 30 * 86_400;
         assert_eq!(idle_s(idle(hot, now, 5 * month), now), 5 * month);
         assert_eq!(idle_s(idle(hot, now, u64::MAX), now), u64::from(IDLE_MAX));
+    }
+
+    #[test]
+    fn a_copied_counter_does_not_decay_again() {
+        let now = 1_763_900_040_000;
+        let old = idle(new(now), now, 600);
+        for wanted in [0, 1, 30, 245] {
+            let copy = with_count(old, wanted, now, DECAY);
+            assert_eq!((idle_s(copy, now), count(copy, now, DECAY)), (600, wanted));
+        }
     }
 
     #[test]

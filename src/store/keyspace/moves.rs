@@ -113,15 +113,29 @@ impl Keyspace<'_> {
         [a, b].into_iter().for_each(|db| store.events.replaced(Some(db)));
     }
 
-    /// Sets the access history of a key that another server has recorded: seconds since the last use, or the LFU
+    /// Sets the access history of a key that another server has recorded: seconds since the last use, and the LFU
     /// counter. The policy in force ignores what it does not use.
     pub fn note_uses(&mut self, key: &[u8], idle_s: Option<u64>, frequency: Option<u8>) {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
-        if let Some(handle) = shard.find(hash, db, key, now, &store.budget) {
+        let Some(handle) = shard.find(hash, db, key, now, &store.budget) else { return };
+        // Under LFU, an idle time alone would make the counter of a new key decay.
+        let has_idle = frequency.is_some() || !shard.eviction.policy().is_lfu();
+        if let Some(idle_s) = idle_s.filter(|_| has_idle) {
             let parts = (&mut shard.entries, &shard.index);
-            shard.eviction.note_uses(parts, (hash, handle), (idle_s, frequency), now);
+            shard.eviction.set_idle(parts, (hash, handle), idle_s, now);
             shard.backlog.note_aged();
+        }
+        if let Some(frequency) = frequency {
+            shard.eviction.set_frequency(&mut shard.entries, handle, frequency, now, &store.budget);
+        }
+    }
+
+    /// Repeats a use of a key that the journal has recorded. The key stays even if it has expired.
+    pub(crate) fn repeat_use(&mut self, key: &[u8], frequency: Option<u8>) {
+        let (store, hash, _, now) = self.prepare(key);
+        if let Some((_, handle)) = self.entry(key) {
+            self.shard(hash).repeat_use(handle, frequency, now, &store.budget);
         }
     }
 }

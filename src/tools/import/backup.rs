@@ -86,7 +86,7 @@ impl Restorer<'_> {
             (Record::Removal(key), _) => self.execute(key, "unlink", &[b"UNLINK", key.name])?,
             (Record::Edit(key, edit), _) => self.edit(key, &edit)?,
             // A flush or swap in a backup is of databases of which it has no keys from that node.
-            (Record::Time(_) | Record::Flush(_) | Record::Swap(..), _) => {}
+            (Record::Time(_) | Record::Flush(_) | Record::Swap(..) | Record::Use { .. }, _) => {}
         }
         Ok(())
     }

@@ -26,6 +26,11 @@ impl Client {
         self.text().as_ref().map(|text| text.name.clone()).unwrap_or_default()
     }
 
+    /// Returns the name of the client library, empty if it has given none.
+    pub(crate) fn library(&self) -> String {
+        self.text().as_ref().map(|text| text.lib_name.clone()).unwrap_or_default()
+    }
+
     /// Sets the name or the version of the client library.
     pub fn set_library(&self, is_name: bool, value: String) {
         self.change_text(|text| {

@@ -59,7 +59,7 @@ struct State {
 
 impl State {
     fn take(&mut self, kind: u8, note: &[u8]) -> Option<()> {
-        if kind == Kind::Completions as u8 {
+        if kind == Kind::Completions as u8 || kind == Kind::Messages as u8 {
             return None;
         }
         let frames = Arc::make_mut(&mut self.view.frames);

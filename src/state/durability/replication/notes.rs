@@ -21,6 +21,8 @@ pub(crate) enum Kind {
     Rules = 7,
     /// Completion records. They need feature level 3.
     Completions = 8,
+    /// The messages and subscriptions of coordinators. They need feature level 4.
+    Messages = 9,
 }
 
 /// State of one [`Kind`] in a server `S`. No shard is locked during these calls.

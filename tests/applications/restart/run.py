@@ -1,0 +1,92 @@
+"""run.py BINARY CLIENT TARGET: a client goes on while three servers are restarted in turn.
+
+CLIENT is redis-py, valkey-glide, ioredis or node-redis, each as a cluster client that also reads from replicas; TARGET is then
+nodes or cluster-mode. Or CLIENT is socket-io and TARGET is plain: the first server then stays up, and the last one is killed.
+tests/applications/run installs the clients. A client prints a line for each round of its checks, and ends with its input.
+"""
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parents[1] / "conformance"))
+
+from servers import ROOT, environment  # noqa: E402
+
+BINARY, CLIENT, TARGET = os.path.abspath(sys.argv[1]), *sys.argv[2:]
+HOSTS = [f"127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}.{number}" for number in range(1, 4)]
+PORT, NODE_PORT = 7379, 18379
+
+
+def start(stack, host):
+    flags = f"--bind {host} --port {PORT} --dir {host} --join {','.join(HOSTS)} --cluster-key-file key --replicas 1"
+    flags += " --maxmemory 100mb --protected-mode no" + " --cluster-mode yes" * (TARGET == "cluster-mode")
+    with open(f"{host}.log", "ab") as log:
+        process = subprocess.Popen([BINARY, "server", *flags.split()], env=environment(), stdout=log, stderr=log)
+    stack.callback(process.kill)
+    return process
+
+
+def settle(host):
+    command = [BINARY, "cluster", "rebalance", f"{host}:{PORT}", "--nodes", "3"]
+    while subprocess.run(command, env=environment(), capture_output=True).returncode:
+        time.sleep(0.1)
+
+
+def start_client(stack):
+    if CLIENT in ("redis-py", "valkey-glide"):
+        command = [ROOT / "target/applications/python/bin/python", HERE / "client.py"]
+    else:
+        # Node looks for packages in the folders above a program.
+        os.symlink(ROOT / "target/applications/package/node_modules", "node_modules")
+        command = ["node", shutil.copy(HERE / "client.mjs", ".")]
+    port = NODE_PORT if TARGET == "nodes" else PORT
+    client = subprocess.Popen([*command, CLIENT, str(port), *HOSTS], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    stack.callback(client.kill)
+    return client
+
+
+def time_out(*_):
+    subprocess.run(["tail", *Path().glob("*.log")])
+    raise AssertionError("this takes too long")
+
+
+def main(stack):
+    os.chdir(stack.enter_context(tempfile.TemporaryDirectory()))
+    subprocess.run([BINARY, "cluster", "keygen", "key"], check=True, capture_output=True)
+    servers = {host: start(stack, host) for host in HOSTS}
+    settle(HOSTS[0])
+    client, rounds = start_client(stack), []
+    threading.Thread(target=lambda: [rounds.append(line) for line in client.stdout], daemon=True).start()
+
+    def advance():
+        aim = len(rounds) + 10
+        while len(rounds) < aim:
+            assert client.poll() is None, f"{CLIENT} has failed"
+            time.sleep(0.02)
+
+    for host in HOSTS[TARGET == "plain" :]:
+        advance()
+        servers[host].send_signal(signal.SIGKILL if (TARGET, host) == ("plain", HOSTS[-1]) else signal.SIGTERM)
+        servers[host].wait()
+        advance()
+        servers[host] = start(stack, host)
+        settle(host)
+    advance()
+    client.stdin.close()
+    assert client.wait() == 0, f"{CLIENT} has failed"
+    print(f"{CLIENT} with {TARGET}: ok, {rounds[-1].strip()}")
+
+
+signal.signal(signal.SIGALRM, time_out)
+signal.alarm(120)
+with contextlib.ExitStack() as cleanup:
+    main(cleanup)
