@@ -101,8 +101,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn classes_are_narrow(idle_s in 0u64..1 << 24, shift in 0..24) {
-            let (idle_s, used_s) = (idle_s >> shift, NOW / 1000 - (idle_s >> shift));
+        fn classes_are_narrow(idle_s in 0u64..1 << 24, shift in 0u32..24) {
+            let idle_s: u64 = idle_s >> shift;
+            let used_s = NOW / 1000 - idle_s;
             let class = class_of(used_s, NOW);
             prop_assert!(class.contains(&used_s) && class.end - class.start <= (idle_s / 64).max(1));
         }
