@@ -155,7 +155,8 @@ def head(title: str, *columns: str) -> None:
 
 def show_pipelines(job: Job, note: str) -> str:
     """Prints the time of each pipeline in round trips. Returns a sentence about them."""
-    ours, theirs = [], []
+    ours: list[float] = []
+    theirs: list[float] = []
     head(f"round trips of {GROUPS} times{note}", REDIS.name, "Larder")
     for commands in PIPELINES:
         requests = [it for number in range(GROUPS) for it in numbered(commands, number)]

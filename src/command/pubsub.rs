@@ -283,7 +283,10 @@ pub(super) fn audience(
     let topic = topic(args.at(2)).ok_or(Error::SYNTAX)?;
     let clients = u64::try_from(int(args.at(4))?).map_err(|_| Error::NOT_INTEGER)?;
     cx.server.channels.set_audience(topic, args.at(3), cx.session.client.id, clients);
-    if cx.server.channels.has_backlog(&cx.session.client) && !await_standby(cx) {
+    // A deposed primary kills the connection as it drops the backlog, and the reply could still get out.
+    if cx.server.channels.has_backlog(&cx.session.client) && !await_standby(cx)
+        || cx.session.client.is_killed()
+    {
         return Err(SWITCHING);
     }
     // One of the clients may wait for this reply to end its subscription.

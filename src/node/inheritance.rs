@@ -31,7 +31,7 @@ pub(crate) fn abdicate(node: &NodeHandle) {
     node.ledger.abdicate();
     node.ledger.forget_notes();
     node.completions.forget_notes();
-    node.server.channels.end_all_backlogs();
+    node.server.channels.abdicate();
     node.server.channels.forget_notes();
     node.server.waiters.delegated.abdicate();
     node.server.waiters.delegated.forget_notes();

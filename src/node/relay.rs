@@ -16,6 +16,15 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// Returns whether requests that this node has passed on as a standby still lack their replies. Otherwise forgets them.
+#[cold]
+pub(super) fn is_under_way(call: &mut Call<'_>) -> bool {
+    // The request may have waited for the relay before this node took over.
+    *call.pending = None;
+    call.session.has_relayed = call.replies.borrow().waiting() > 0;
+    call.session.has_relayed
+}
+
 /// Passes on the messages of a worker's clients.
 pub(super) struct Relay {
     cluster: Arc<ClusterHandle>,
@@ -79,7 +88,7 @@ impl Relay {
         let is_read =
             row.has(flag::READONLY) || row.route == Route::Channel || uses_all_keys(found);
         let is_own = view.table.stream_to(self.cluster.id)?.0.id == view.table.owner(slot)?.id;
-        (is_read && is_own).then_some(slot)
+        (is_read && is_own && !session.is_routed()).then_some(slot)
     }
 
     /// Passes such a request on to the owner. This node's copy may be ahead of what the owner has confirmed, or revoked,
@@ -93,6 +102,7 @@ impl Relay {
         slot: u16,
     ) -> Outcome {
         let coordinator = self.coordinator();
+        call.session.has_relayed = true;
         if coordinator.awaits_owner(slot) {
             // This node may be that owner.
             retry_soon(call.session);
@@ -122,6 +132,7 @@ impl Relay {
             call.session.queue = Some(Box::new(queue));
             return Some(Outcome::Wait);
         }
+        call.session.has_relayed = true;
         Some(self.coordinator().execute_queue(&mut (), call, queue))
     }
 
@@ -163,6 +174,8 @@ impl Relay {
                 false => call.reject_request(Error::CLUSTER_DOWN),
             });
         }
+        call.session.has_relayed |=
+            self.server.node().is_some_and(|it| it.replication.is_standby());
         Some(self.coordinator().execute_by_links(call, found, args, 0))
     }
 }

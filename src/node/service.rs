@@ -2,7 +2,7 @@
 
 use super::member::LeaseGuard;
 use super::recording::Recording;
-use super::{Node, blocking, intake, locked, prefetch, transaction};
+use super::{Node, blocking, intake, locked, prefetch, relay, transaction};
 use crate::command::{Action, Context, Found, Group, Lock, Runner, flag, queued, stored_bytes};
 use crate::resp::{Args, Error, ErrorCode, Reply};
 use crate::server::replicas;
@@ -117,6 +117,10 @@ impl Service for Node {
             let relayed = relay.and_then(|relay| relay.read_all(member, call, queue));
             return relayed.unwrap_or_else(|| call.reject_request(error));
         }
+        if call.session.has_relayed && relay::is_under_way(call) {
+            call.session.queue = Some(Box::new(queue));
+            return Outcome::Wait;
+        }
         if self.node.intake.is_on()
             && let Err(error) = queued(&queue)
                 .try_for_each(|(found, args)| intake::admit(&self.node, call, found, args))
@@ -143,14 +147,21 @@ impl Service for Node {
         // reason.
         if let Some(member) = &self.member
             && !call.session.is_routed()
-            && let Err(error) = member.check(&mut held.guard, call.session, std::iter::once((found, args)))
-            // EXEC checks again, and can wait, or pass the reads of a standby on.
-            && !member.is_passing(call.session, &error)
-            && !(error.kind() == ErrorCode::Moved
-                && !found.row.keys.is_none()
-                && self.relay.as_ref().is_some_and(|it| it.slot_to_read(member, call.session, found, args).is_some()))
+            && let Err(error) =
+                member.check(&mut held.guard, call.session, std::iter::once((found, args)))
         {
-            return Err(error);
+            let is_relayed = error.kind() == ErrorCode::Moved
+                && !found.row.keys.is_none()
+                && self
+                    .relay
+                    .as_ref()
+                    .is_some_and(|it| it.slot_to_read(member, call.session, found, args).is_some());
+            // EXEC checks again, and can wait, or pass the reads of a standby on.
+            return if is_relayed || member.is_passing(call.session, &error) {
+                Ok(())
+            } else {
+                Err(error)
+            };
         }
         if found.row.has(flag::WRITE) && !call.session.is_coordinator() {
             self.node.check_writable(&self.node.server.config)?;
@@ -246,7 +257,13 @@ impl Node {
                 {
                     return relay.read(call, found, *args, slot);
                 }
+                if call.session.has_relayed {
+                    *call.pending = None;
+                }
                 return call.reject_request(error);
+            }
+            if call.session.has_relayed && relay::is_under_way(call) {
+                return Outcome::Wait;
             }
         }
         self.execute_here(held, call, found, args, route_key)

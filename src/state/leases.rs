@@ -86,6 +86,11 @@ pub struct LeaseGate {
 }
 
 impl LeaseGate {
+    /// Returns the name of the link's coordinator.
+    pub(crate) fn coordinator(&self) -> &str {
+        &self.names[0]
+    }
+
     /// Returns a gate whose lease never ends.
     #[cfg(test)]
     pub(crate) fn for_tests() -> Arc<LeaseGate> {

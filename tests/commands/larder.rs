@@ -228,6 +228,7 @@ fn links(cx: &mut Cx) {
                     "LARDER SLOTS 0 1",
                     "LARDER AWAIT 1 0 list a",
                     "LARDER AUDIENCE CHANNEL a 1",
+                    "LARDER BACKLOG 7",
                 ],
             );
             let addr = cx.server.addr.clone();

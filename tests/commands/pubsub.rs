@@ -346,5 +346,6 @@ fn errors(cx: &mut Cx) {
         assert!(introduce(&mut cx.conn, "test", &cx.server.addr, None));
         cx.error("LARDER AUDIENCE nothing a 1", SYNTAX);
         cx.ok("LARDER AUDIENCE CHANNEL a 1");
+        cx.error("LARDER BACKLOG 7 0 0", SYNTAX);
     }
 }

@@ -68,6 +68,8 @@ fn a_stop_a_return_and_a_join_give_no_error() {
         std::thread::spawn(move || {
             for n in (1..).take_while(|_| !is_stopped.load(Relaxed)) {
                 let (incr, publish) = (format!("INCR k{number}"), format!("SPUBLISH k{number} x"));
+                // A node passes a message for another node on.
+                let publish = if number % 3 == 0 { format!("PUBLISH other{n} x") } else { publish };
                 let reply = match n % 2 {
                     0 => client.run(&[incr]),
                     _ => client.run(&["MULTI".to_owned(), incr, "EXEC".to_owned()]).items()[0]

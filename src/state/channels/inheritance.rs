@@ -101,7 +101,15 @@ impl Channels {
         self.table.lock().drop_backlogs(|it| it.id == client.id);
     }
 
-    /// Forgets all backlogs and closes their connections, because this node is deposed, or a message is lost.
+    /// Forgets all backlogs and closes their connections, but leaves them to the standby: this node is deposed, and its
+    /// stream may carry another round.
+    pub(crate) fn abdicate(&self) {
+        let mut table = self.table.lock();
+        table.drop_backlogs(|_| true);
+        table.noted.clear();
+    }
+
+    /// Forgets all backlogs, also at the standby, and closes their connections, because a message is lost.
     pub(crate) fn end_all_backlogs(&self) {
         self.table.lock().drop_backlogs(|_| true);
     }

@@ -172,3 +172,111 @@ fn a_burst_delivers_the_same_as_single_messages() {
         }
     }
 }
+
+/// A primary and its standby, and a coordinator's connection to the primary.
+struct Pair {
+    primary: Channels,
+    standby: Channels,
+    rounds: Arc<Rounds>,
+    clients: Clients,
+    line: Arc<Client>,
+}
+
+impl Pair {
+    const ID: u64 = 7;
+
+    fn new() -> Self {
+        let ([primary, standby], clients) = ([false; 2].map(Channels::new), Clients::default());
+        let line = Pair::connect(&clients);
+        assert!(primary.open_backlog(Pair::ID, &line));
+        let pair = Pair { primary, standby, rounds: Arc::default(), clients, line };
+        pair.send_round();
+        pair
+    }
+
+    fn connect(clients: &Clients) -> Arc<Client> {
+        let client = clients.register("a:1".into(), String::new(), 0);
+        client.note_proto(Proto::Resp3);
+        client
+    }
+
+    fn send_round(&self) {
+        self.rounds.close();
+        self.primary.end_round(&self.rounds, |note| self.standby.apply_note(note).unwrap());
+    }
+}
+
+fn pushed(client: &Client) -> Vec<u8> {
+    let mut output = Output::default();
+    client.take_pushed(&mut output);
+    output.take().to_vec()
+}
+
+#[test]
+fn a_coordinator_resumes_wherever_its_connection_has_ended() {
+    let publish = |channels: &Channels, name: u8| {
+        channels.publish(&Publication::new(&[name], b"text"), |pattern, name| pattern <= name)
+    };
+    for seed in 0..200 {
+        let (mut random, pair, mut sent) =
+            (fastrand::Rng::with_seed(seed), Pair::new(), Vec::new());
+        let (primary, mut confirmed) = (&pair.primary, 0);
+        for _ in 0..60 {
+            let (topic, name) =
+                ([Topic::Channel, Topic::Pattern][random.usize(..2)], random.u8(..3));
+            match random.u8(..8) {
+                0 => primary.add(topic, &[name], &pair.line),
+                1 => primary.remove(topic, &[name], pair.line.id),
+                2 => primary.set_audience(topic, &[name], pair.line.id, random.u64(..5)),
+                3 => pair.send_round(),
+                4 => {
+                    confirmed = random.usize(confirmed..=sent.len());
+                    assert!(primary.confirm_backlog(&pair.line, confirmed as u64));
+                }
+                _ => _ = publish(primary, name),
+            }
+            let new = pushed(&pair.line);
+            assert!(
+                new.is_empty() || !pair.rounds.is_closed(pair.rounds.changed()),
+                "output would not wait"
+            );
+            sent.extend(new);
+        }
+        pair.send_round();
+        pair.standby.take_over(0);
+        // The standby counts and keeps what the primary would have sent. Patterns may match in another order.
+        let (received, line) = (random.usize(confirmed..=sent.len()), Pair::connect(&pair.clients));
+        assert_eq!(publish(&pair.standby, 1), publish(primary, 1));
+        let end = (sent.len() + pushed(&pair.line).len()) as u64;
+        for outside in [end + 1].into_iter().chain((confirmed as u64).checked_sub(1)) {
+            assert!(pair.standby.resume_backlog(Pair::ID, outside, &line).is_none());
+        }
+        let resumed = pair.standby.resume_backlog(Pair::ID, received as u64, &line).unwrap();
+        let missed = pushed(&line);
+        assert!(missed.starts_with(&sent[received..]), "seed {seed}");
+        assert_eq!([resumed.end, (received + missed.len()) as u64], [end; 2]);
+        assert_eq!(
+            resumed.subscriptions.len(),
+            primary.len(Topic::Channel) + primary.len(Topic::Pattern)
+        );
+    }
+}
+
+#[test]
+fn a_standby_forgets_a_closed_connection_but_not_that_of_a_deposed_primary() {
+    for is_deposed in [false, true] {
+        let pair = Pair::new();
+        pair.primary.add(Topic::Channel, b"news", &pair.line);
+        pair.send_round();
+        if is_deposed {
+            pair.primary.abdicate();
+        } else {
+            pair.primary.end_backlog(&pair.line);
+        }
+        pair.send_round();
+        pair.standby.take_over(0);
+        assert_eq!(pair.standby.count(Topic::Channel, b"news"), u64::from(is_deposed));
+        pair.standby.sweep(60_000);
+        assert_eq!([&pair.primary, &pair.standby].map(|it| it.len(Topic::Channel)), [0; 2]);
+    }
+}

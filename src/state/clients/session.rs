@@ -101,6 +101,8 @@ pub struct Session {
     pub(crate) expects_debugger: bool,
     /// It has sent READONLY.
     pub(crate) reads_replicas: bool,
+    /// A standby has passed requests on, which later ones must not overtake if this node takes over.
+    pub(crate) has_relayed: bool,
     /// What REPLCONF has set for SYNC, as bits.
     pub(crate) sync_options: u8,
     pub(crate) exposure: Exposure,
@@ -162,6 +164,7 @@ impl Session {
             exposure: Exposure::default(),
             is_local: server.store.is_none(),
             reads_replicas: false,
+            has_relayed: false,
             monitoring: false,
             relays: None,
             subscriptions: None,

@@ -81,7 +81,7 @@ fn all_types_and_huge_keys_are_copied_while_they_change() {
     (0..15).for_each(|_| write(&mut conn));
     let mut standby = cluster.nodes[1].server.conn();
     assert!(standby.cmd("FLUSHALL").text().starts_with("READONLY"));
-    assert_eq!(standby.cmd("KEYS *").items(), []);
+    assert_eq!(sorted(&standby.cmd("KEYS *")), sorted(&conn.cmd("KEYS *")));
     let before = contents(&mut conn);
     assert_eq!(conn.cmd("SET brief 1 PX 1"), ok());
     let after = contents(&mut take_over(&mut cluster));
@@ -92,7 +92,7 @@ fn all_types_and_huge_keys_are_copied_while_they_change() {
 fn store(conn: &mut Conn, keys: std::ops::Range<u32>) {
     for key in keys {
         assert_eq!(conn.args(&[b"SET", format!("k{key}").as_bytes(), &noise(100_000)]), ok());
-        // The standby does not see that this key is in use.
+        // The standby learns only now and then that this key is in use.
         assert_eq!(conn.cmd("TOUCH k0"), Value::Int(1));
     }
 }

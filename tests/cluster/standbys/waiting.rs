@@ -73,7 +73,8 @@ fn outlast(is_frozen: bool) {
     assert_eq!(flat(&conn.cmd(&format!("MGET {a} {b} {count}"))), "1 1 2");
     conn.cmd(&format!("RPUSH {jobs} job"));
     assert_eq!(flat(&blocked.read()), format!("{jobs} job"));
-    assert!(subscriber.closed());
+    assert_eq!(conn.cmd(&format!("PUBLISH {jobs} later")).int(), 1);
+    assert_eq!(subscriber.read().items()[2].text(), "later");
     assert!(matches!(tracked.read(), Value::Push(_)));
     conn.cmd("SELECT 3");
     assert_eq!(conn.cmd(&format!("INCR {count}")).int(), 1 + i64::from(is_frozen));
