@@ -56,7 +56,7 @@ pub(crate) use durability::log::{Log, LogFailure, LogStatus};
 pub(crate) use durability::saves::{AtStop, SaveStatus, Saved};
 pub(crate) use intake::{Arriving, NO_INTAKE};
 pub use leases::{Coordinators, LeaseGate};
-pub(crate) use leases::{LANE, TRACKING_LINK};
+pub(crate) use leases::{LANE, RELAY, TRACKING_LINK};
 pub(crate) use lifecycle::{LOADING, Phase};
 pub(crate) use metadata::{IN_DOUBT, Submitted};
 pub(crate) use process::{NODE_CLIENTS_MIN, Process};

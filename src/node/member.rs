@@ -20,6 +20,13 @@ pub(super) fn uses_all_keys(found: Found) -> bool {
             || row.group == Group::Cluster && row.lock == Lock::Each)
 }
 
+/// Returns whether a request comes from a cluster-aware client, directly or through the relay of another node. Unlike a
+/// coordinator, a relay is not asked before slots move, and passes redirections on.
+#[cold]
+fn is_aware(session: &Session) -> bool {
+    !session.is_routed() || session.gate().is_some_and(|gate| gate.is_of_relay())
+}
+
 /// Checks the requests of a worker.
 #[derive(Clone)]
 pub(super) struct Member {
@@ -121,7 +128,7 @@ impl Member {
         };
         match error.kind() {
             _ if self.cluster.stop.is_sealed() => false,
-            _ if !self.is_aware(session) => {
+            _ if !is_aware(session) => {
                 *error == NO_LEASE && session.client.recorder.get().is_some() && expects_lease()
             }
             _ if self.server.is_stopping() => false,
@@ -133,18 +140,6 @@ impl Member {
                     && expects_lease()
             }
         }
-    }
-
-    /// Returns whether a request comes from a cluster-aware client, directly or through the relay of another node. Unlike
-    /// a coordinator, a relay is not asked before slots move, and passes redirections on.
-    #[cold]
-    fn is_aware(&self, session: &Session) -> bool {
-        let is_node = |id: NodeId| {
-            let table = &self.cluster.cluster_view().table;
-            table.number(id).is_some() || table.stream_to(id).is_some()
-        };
-        let sender = || session.gate()?.coordinator().parse().ok();
-        !session.is_routed() || !session.is_import() && sender().is_some_and(is_node)
     }
 
     /// Returns a slot that stands for all keys of this node's pair, if the node itself does not serve them: it is the
@@ -245,7 +240,7 @@ impl Member {
                 if first.is_none()
                     && only_reads
                     && let Some(slot) = self.slot_of_pair()
-                    && self.is_aware(session)
+                    && is_aware(session)
                 {
                     return Err(self.refusal(session, slot, Refusal::NotMine(0)));
                 }
@@ -272,7 +267,7 @@ impl Member {
         }
         if uses_all_keys(found)
             && let Some(slot) = self.slot_of_pair()
-            && self.is_aware(session)
+            && is_aware(session)
         {
             let error = self.refusal(session, slot, Refusal::NotMine(0));
             // As in Redis, a replica refuses a flush as read-only.
@@ -375,7 +370,7 @@ impl Member {
     /// request.
     #[cold]
     fn refusal(&self, session: &Session, slot: u16, why: Refusal) -> Error {
-        match (why, !self.is_aware(session)) {
+        match (why, !is_aware(session)) {
             (Refusal::NoLease, true) => return self.no_lease(),
             (Refusal::NoLease, false) => return Error::CLUSTER_DOWN,
             (Refusal::NotMine(_), true) => return slot_is_moving(slot),

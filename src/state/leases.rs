@@ -34,6 +34,8 @@ use std::time::{Duration, Instant};
 /// The names of links that serve a single client contain one of these, in every release.
 pub(crate) const LANE: &str = "lane-";
 pub(crate) const TRACKING_LINK: &str = "client-";
+/// The name of a node that passes its clients' requests on begins with this.
+pub(crate) const RELAY: &str = "relay-";
 
 /// Maximum number of coordinators, and maximum number of links of each. Clients that track, watch or wait for streams
 /// have links of their own.
@@ -86,9 +88,9 @@ pub struct LeaseGate {
 }
 
 impl LeaseGate {
-    /// Returns the name of the link's coordinator.
-    pub(crate) fn coordinator(&self) -> &str {
-        &self.names[0]
+    /// Returns whether the link comes from another node, and not from a coordinator.
+    pub(crate) fn is_of_relay(&self) -> bool {
+        self.names[0].starts_with(RELAY)
     }
 
     /// Returns a gate whose lease never ends.

@@ -141,8 +141,8 @@ impl Warning {
         let ((least, behind), (most, ahead)) = (members.clone().min()?, members.max()?);
         let seconds = Some(most.abs_diff(least)).filter(|&ms| ms >= SKEW_MS)? as f64 / 1000.0;
         let text = format!(
-            "the clock at {ahead} is {seconds:.0} s ahead of that at {behind}, so expiry times are not exact: synchronise \
-             the clocks, for example by NTP"
+            "the clock at {ahead} is {seconds:.0} s ahead of that at {behind}, so absolute times, as in EXPIREAT, depend \
+             on the server: synchronise the clocks, for example by NTP"
         );
         Some(Warning::new(Self::CLOCK_SKEW, text))
     }

@@ -24,6 +24,7 @@ use crate::resp::{ErrorCode, Proto};
 use crate::server::descriptors::Purpose;
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Server, sleep, sleep_to_multiple, spawn_punctual};
+use crate::state::RELAY;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::collections::HashMap;
 use std::pin::pin;
@@ -80,6 +81,7 @@ pub(crate) struct Control {
     pub(crate) addr: String,
     pub(crate) settings: Arc<Settings>,
     pub(crate) server: Arc<Server>,
+    name: String,
     status: watch::Sender<Status>,
     /// Notified when the next heartbeat should not wait.
     nudge: Notify,
@@ -119,6 +121,7 @@ impl Controls {
             addr: addr.to_owned(),
             settings: settings.clone(),
             server: server.clone(),
+            name: [if server.store.is_some() { RELAY } else { "" }, &server.run_id].concat(),
             status: watch::Sender::new(Status {
                 state: State::Unknown,
                 term: 0,
@@ -144,7 +147,7 @@ impl Control {
 
     /// Returns the name by which nodes know this coordinator.
     pub(crate) fn name(&self) -> &str {
-        &self.server.run_id
+        &self.name
     }
 
     /// Returns whether the node belongs to the same `larder server`.

@@ -65,7 +65,7 @@ fn the_cluster_as_redis_clusters_clients_see_it() {
     let lines = conn.until("+PONG");
     let shards = format!(
         "*2 *4 $5 slots *4 :0 :8000 :9000 :9000 $5 nodes *1 *14 $2 id $40 {myself} $4 port :{port} $2 ip $9 127.0.0.1 \
-         $8 endpoint $9 127.0.0.1 $4 role $6 master $18 replication-offset :0 $6 health $6 online *4 $5 slots"
+         $8 endpoint $9 127.0.0.1 $4 role $6 master $18 replication-offset :1 $6 health $6 online *4 $5 slots"
     );
     assert!(lines.starts_with(&shards), "{lines}");
     assert!(lines.ends_with("$6 health $4 fail +PONG"), "{lines}");

@@ -41,7 +41,9 @@ const LIBRARIES = {
       const http = createServer().listen(0, "127.0.0.1");
       await once(http, "listening");
       const adapter = createAdapter(publisher, await publisher.duplicate().connect());
-      return new Server(http, { adapter }).on("connection", (socket) => socket.join(KEYS));
+      const server = new Server(http, { adapter });
+      server.on("connection", (socket) => socket.join(KEYS));
+      return server;
     };
     const [sender, receiver] = [await start(), await start()];
     const [socket, heard] = [connect(`http://127.0.0.1:${receiver.httpServer.address().port}`), []];
