@@ -226,8 +226,9 @@ fn machines(status: &Json) -> Vec<String> {
     status["machines"].as_array().into_iter().flatten().map(row).collect()
 }
 
+/// Ignores slow machines, which depend on what else the test machine runs.
 fn has_warnings(status: &Json) -> bool {
-    status["warnings"].as_array().is_some_and(|warnings| !warnings.is_empty())
+    status["warnings"].as_array().into_iter().flatten().any(|it| it["kind"] != "slow_machine")
 }
 
 /// Returns the server's log without the warnings of a slow disk, which depend on what else the test machine writes.

@@ -4,6 +4,7 @@ use crate::cluster::{
     ClusterHandle, Entered, Fences, NodeId, Refusal, TAKEOVER_MAX_MS, now_ms, slot_of,
 };
 use crate::command::{Found, Group, Lock, Route, flag, slot_is_moving};
+use crate::inspect::replication::is_standby;
 use crate::resp::{Args, Error, ErrorCode};
 use crate::server::{Server, Session, retry_soon};
 use crate::state::LOADING;
@@ -11,6 +12,11 @@ use std::sync::Arc;
 
 pub(super) const NO_LEASE: Error =
     Error::new("CLUSTERDOWN this node holds no lease just now; nothing was executed");
+
+/// An empty reply would pass for that of the primary which the client has in mind.
+const NO_PRIMARY: Error = Error::new(
+    "MASTERDOWN this standby has no primary, so it cannot list or count keys: ask for the cluster's nodes again",
+);
 
 /// Returns whether a command lists, counts or removes the keys of a whole node.
 pub(super) fn uses_all_keys(found: Found) -> bool {
@@ -275,6 +281,13 @@ impl Member {
                 return Err(error);
             }
         }
+        let is_unpaired = || {
+            let (table, id) = (&self.cluster.cluster_view().table, self.cluster.id);
+            is_standby(&self.server) && table.stream_to(id).is_none()
+        };
+        if session.reads_replicas && uses_all_keys(found) && is_unpaired() {
+            return Err(NO_PRIMARY);
+        }
         let is_flush = found.row.has(flag::WRITE) && found.row.lock.is_whole();
         let is_of_all_keys = is_flush || found.row.has(flag::READONLY);
         let Some(fences) =
@@ -372,11 +385,17 @@ impl Member {
     fn refusal(&self, session: &Session, slot: u16, why: Refusal) -> Error {
         match (why, !is_aware(session)) {
             (Refusal::NoLease, true) => return self.no_lease(),
-            (Refusal::NoLease, false) => return Error::CLUSTER_DOWN,
             (Refusal::NotMine(_), true) => return slot_is_moving(slot),
-            (Refusal::NotMine(_), false) => {}
+            (_, false) => {}
         }
         let view = self.cluster.cluster_view();
+        // A former primary loses its lease as it stops, and can still send its clients to the new one.
+        let can_redirect = view.table.has_pairs()
+            && !view.table.has_slots(self.cluster.id)
+            && view.table.owner(slot).is_some();
+        if matches!(why, Refusal::NoLease) && !can_redirect {
+            return Error::CLUSTER_DOWN;
+        }
         // The old primary may already send clients here, and they give up after a few redirections.
         let is_heir = |owner: NodeId| {
             let stream = view.table.stream_to(self.cluster.id);

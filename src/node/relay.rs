@@ -87,7 +87,11 @@ impl Relay {
         };
         let is_read =
             row.has(flag::READONLY) || row.route == Route::Channel || uses_all_keys(found);
-        let is_own = view.table.stream_to(self.cluster.id)?.0.id == view.table.owner(slot)?.id;
+        let is_own = match view.table.stream_to(self.cluster.id) {
+            Some((owner, _)) => owner.id == view.table.owner(slot)?.id,
+            // A standby that stops or was dropped stays a replica until its clients look at the cluster again.
+            None => session.reads_replicas && !view.table.has_slots(self.cluster.id),
+        };
         (is_read && is_own && !session.is_routed()).then_some(slot)
     }
 

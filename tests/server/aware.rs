@@ -25,6 +25,8 @@ fn pairs(site: &Site) -> Vec<Pair> {
 struct Aware {
     home: String,
     current: String,
+    /// How often a connection has ended instead of a reply. The request may have run.
+    lost: i64,
     conns: HashMap<String, Conn>,
 }
 
@@ -48,6 +50,8 @@ impl Aware {
                 }
                 Some(reply) => return reply,
                 None => {
+                    assert!(self.current.contains(".3:"), "{} does not stop", self.current);
+                    self.lost += 1;
                     self.conns.remove(&self.current);
                     self.current.clone_from(&self.home);
                 }
@@ -64,7 +68,7 @@ fn a_stop_a_return_and_a_join_give_no_error() {
     let running = Stop::default();
     let client = |number: i64| {
         let (home, is_stopped) = (format!("{}:18379", site.host(1)), running.flag());
-        let mut client = Aware { current: home.clone(), home, conns: HashMap::new() };
+        let mut client = Aware { current: home.clone(), home, lost: 0, conns: HashMap::new() };
         std::thread::spawn(move || {
             for n in (1..).take_while(|_| !is_stopped.load(Relaxed)) {
                 let (incr, publish) = (format!("INCR k{number}"), format!("SPUBLISH k{number} x"));
@@ -75,7 +79,8 @@ fn a_stop_a_return_and_a_join_give_no_error() {
                     _ => client.run(&["MULTI".to_owned(), incr, "EXEC".to_owned()]).items()[0]
                         .clone(),
                 };
-                assert_eq!((reply, client.run(&[publish])), (Value::Int(n), Value::Int(0)));
+                assert!((n..=n + client.lost).contains(&reply.int()), "{reply:?} for {n}");
+                assert_eq!(client.run(&[publish]), Value::Int(0));
                 std::thread::sleep(Duration::from_millis(1));
             }
         })
@@ -166,6 +171,20 @@ fn a_standby_answers_reads_as_its_primary_does() {
             assert!(node.field("replication-offset").unwrap().int() > 0, "{node:?}");
         }
     }
+}
+
+#[test]
+fn a_standby_without_a_primary_passes_reads_on_but_lists_no_keys() {
+    let site = Site::new();
+    let servers = site.three("");
+    store(&mut servers[0].conn(), 30);
+    let line = "node @4:7379 --standby --cluster-addr @4:7380 --join @1:17379 --cluster-key-file key --maxmemory 200mb";
+    let spare = site.launch(line, site.addr(4)).ready();
+    let mut conn = spare.conn();
+    assert_eq!(conn.cmd("READONLY"), ok());
+    wait_for("the spare's table", || conn.cmd("GET key:0").text() == "0");
+    (1..30).for_each(|key| assert_eq!(conn.cmd(&format!("GET key:{key}")).text(), key.to_string()));
+    assert!(conn.cmd("DBSIZE").text().starts_with("MASTERDOWN"));
 }
 
 #[test]

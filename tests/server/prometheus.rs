@@ -56,7 +56,9 @@ fn check_scrapes(conn: &mut Conn, targets: &[String]) -> Prometheus {
         rules.split([' ', '\n', '(', ')', '[']).filter(|word| word.starts_with("larder_"));
     conn.cmd("NOSUCHCOMMAND");
     // The errors of nodes count only where there is no coordinator.
-    for selector in selectors.filter(|selector| !selector.contains("role=\"node\"")) {
+    let selectors = selectors.filter(|selector| !selector.contains("role=\"node\""));
+    // Only a machine that is slow has this series.
+    for selector in selectors.filter(|&selector| selector != "larder_slow_machine") {
         prometheus.wait_value(&format!("group({selector})"), 1);
     }
     let page = get(&targets[0], PATH);

@@ -61,6 +61,9 @@ fn status_page_and_metrics_name_the_slow_machine() {
             assert!(get("/healthz").body.contains(&advice));
             wait_for("the page", || get("/page/live.json").body.contains(&advice));
         });
+        wait_for("the end of the warning", || {
+            (1..=3).all(|number| named(&site, number).is_empty())
+        });
         site.wait_even(&[1, 2, 3]);
     }
     while_slow(&servers, || {

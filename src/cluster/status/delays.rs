@@ -15,7 +15,7 @@ const WINDOW_MS: u64 = 8000;
 /// With fewer round trips, a single pause would make a node slow.
 const SAMPLES_MIN: usize = 8;
 /// A machine is named from this delay on, if that is also so many times the usual one. It stays so down to half of both.
-const SLOW_MS: u16 = 30;
+const SLOW_MS: u16 = 50;
 const FACTOR: u16 = 4;
 /// Shorter delays are not reported, which keeps heartbeats small.
 const REPORTED_MS: u16 = SLOW_MS / FACTOR;
@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(named([[0, 90, 90], [90, 0, 1], [90, 1, 0]], &[]), ["a"]);
         assert!(named([[0, 80, 140], [100, 0, 150], [90, 70, 0]], &[]).is_empty());
         assert!(named([[0, 0, 140], [0, 0, 0], [0, 0, 0]], &[]).is_empty());
-        let recovering = [[0, 0, 20], [0, 0, 20], [0, 0, 0]];
+        let recovering = [[0, 0, 30], [0, 0, 30], [0, 0, 0]];
         assert!(named(recovering, &[]).is_empty());
         assert_eq!(named(recovering, &["c".to_owned()]), ["c"]);
     }

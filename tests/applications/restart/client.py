@@ -16,7 +16,7 @@ if LIBRARY == "redis-py":
     from redis.cluster import ClusterNode, LoadBalancingStrategy
 
     seeds = [ClusterNode(host, int(PORT)) for host in HOSTS]
-    client = redis.RedisCluster(startup_nodes=seeds, load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN)
+    client = redis.RedisCluster(startup_nodes=seeds, load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN_REPLICAS)
     broken = (redis.ConnectionError, redis.TimeoutError)
     client.function_load(CODE)
 
