@@ -17,6 +17,8 @@ const SAMPLES_MIN: usize = 8;
 /// A machine is named from this delay on, if that is also so many times the usual one. It stays so down to half of both.
 const SLOW_MS: u16 = 50;
 const FACTOR: u16 = 4;
+/// A machine is named when it has been slow for this long. If all become slow, the first reports may concern only one.
+const LASTING_MS: u64 = 4000;
 /// Shorter delays are not reported, which keeps heartbeats small.
 const REPORTED_MS: u16 = SLOW_MS / FACTOR;
 
@@ -91,15 +93,39 @@ pub(crate) fn slow_machines(members: &[Witness<'_>], named: &[String]) -> Vec<St
             *longest = ms.max(*longest);
         }
     }
-    let delays: BTreeMap<&str, u16> =
-        seen.into_iter().map(|(machine, by)| (machine, median(by.into_values()))).collect();
-    let is_slow = |&(&machine, &ms): &(&&str, &u16)| {
-        let others = delays.iter().filter(|(other, _)| **other != machine).map(|(_, &ms)| ms);
-        let least = median(others).saturating_mul(FACTOR).max(SLOW_MS);
-        delays.len() > 1
-            && ms >= if named.iter().any(|it| it == machine) { least / 2 } else { least }
+    let is_slow = |machine: &str, by: &BTreeMap<&str, u16>| {
+        // What the others see of each other. With two machines, only what this one sees of the other can tell.
+        let others = seen.iter().filter(|(other, _)| **other != machine).flat_map(|(_, by)| by);
+        let mut usual: Vec<u16> = others
+            .filter(|(by, _)| **by != machine || seen.len() == 2)
+            .map(|(_, &ms)| ms)
+            .collect();
+        usual.sort_unstable();
+        let least = usual.get(usual.len() / 2).map(|ms| ms.saturating_mul(FACTOR).max(SLOW_MS));
+        let part = if named.iter().any(|it| it == machine) { 2 } else { 1 };
+        least.is_some_and(|least| median(by.values().copied()) >= least / part)
     };
-    delays.iter().filter(is_slow).map(|(machine, _)| machine.to_string()).collect()
+    seen.iter().filter(|(machine, by)| is_slow(machine, by)).map(|it| it.0.to_string()).collect()
+}
+
+/// Since when the leader has found machines slow.
+#[derive(Default)]
+pub(crate) struct Suspects(BTreeMap<String, u64>);
+
+impl Suspects {
+    /// Takes the machines that are slow now. Returns those that have been so for a while, or are `named` already.
+    pub(crate) fn confirm(
+        &mut self,
+        slow: Vec<String>,
+        named: &[String],
+        now_ms: u64,
+    ) -> Vec<String> {
+        self.0.retain(|machine, _| slow.contains(machine));
+        let mut is_lasting = |machine: &String| {
+            now_ms >= *self.0.entry(machine.clone()).or_insert(now_ms) + LASTING_MS
+        };
+        slow.into_iter().filter(|it| is_lasting(it) || named.contains(it)).collect()
+    }
 }
 
 #[cfg(test)]
@@ -129,6 +155,8 @@ mod tests {
         assert_eq!(named([[0, 90, 90], [90, 0, 1], [90, 1, 0]], &[]), ["a"]);
         assert!(named([[0, 80, 140], [100, 0, 150], [90, 70, 0]], &[]).is_empty());
         assert!(named([[0, 0, 140], [0, 0, 0], [0, 0, 0]], &[]).is_empty());
+        // Machines that stand still at the same moments do not notice each other.
+        assert!(named([[0, 0, 140], [120, 0, 150], [130, 0, 0]], &[]).is_empty());
         let recovering = [[0, 0, 30], [0, 0, 30], [0, 0, 0]];
         assert!(named(recovering, &[]).is_empty());
         assert_eq!(named(recovering, &["c".to_owned()]), ["c"]);

@@ -8,6 +8,7 @@ use super::super::wire::{Answer, Origin, Request};
 use super::Driver;
 use super::editing::Editor;
 use crate::cluster::metadata::Metadata;
+use crate::cluster::status::delays::Suspects;
 use crate::cluster::{
     Authority, AuthorityAction, ClusterHandle, ClusterTable, Decider, Epoch, FileAuthority, Grant,
     HEARTBEAT_MS, MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, TableAuthority,
@@ -55,6 +56,7 @@ pub(super) struct AuthorityState {
     pub(super) announced_voters: BTreeMap<VoterId, bool>,
     /// When to check the spread of the owners next.
     pub(super) spread_ms: u64,
+    pub(super) suspects: Suspects,
     /// The channels for the answers to pending heartbeats.
     pub(super) channels: BTreeMap<NodeId, Channel>,
     pub(super) writing: Option<JoinHandle<Result<(), String>>>,
@@ -128,6 +130,7 @@ impl AuthorityState {
             missed_voters: BTreeMap::new(),
             announced_voters: BTreeMap::new(),
             spread_ms: now_ms,
+            suspects: Suspects::default(),
             channels: BTreeMap::new(),
             writing: None,
             is_check: false,

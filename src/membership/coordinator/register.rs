@@ -92,7 +92,7 @@ impl<N: Connections> Driver<N> {
                 false => self.network.holding(id).map(|it| it.delays).unwrap_or_default(),
             };
             let slow = view.status.as_ref().map(|status| find_slow(&register, status, delays_of));
-            register.slow = slow.unwrap_or_default();
+            register.slow = decides.suspects.confirm(slow.unwrap_or_default(), &register.slow, now);
             for owner in decides.authority.failing_owners() {
                 tracing::warn!(%owner, "the disk of an owner fails: its standby takes over");
                 self.network.ask(owner, Request::Failover);
