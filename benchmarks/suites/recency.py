@@ -74,7 +74,10 @@ def main(job: Job) -> None:
     """Prints the table."""
     unit = job.size(PER_SECOND // 4, 2 * PER_SECOND, 8 * PER_SECOND)
     with lzma.open(TRACE) as file:
-        parts = [[key for (key,) in struct.iter_unpack(">I", file.read(4 * unit * size))] for size in PARTS]
+        ids = [[it for (it,) in struct.iter_unpack(">I", file.read(4 * unit * size))] for size in PARTS]
+    # A key has nine digits, and an id may have more.
+    numbers: dict[int, int] = {}
+    parts = [[numbers.setdefault(it, len(numbers)) for it in part] for part in ids]
     print("\n| policy | undisturbed | with a rolling restart |\n| --- | ---: | ---: |")
     for policy in job.size(["allkeys-lru"], ["allkeys-lru", "allkeys-lfu"], ["allkeys-lru", "allkeys-lfu"]):
         calm, restarted = (hit_ratio(job.larder, policy, parts, restarts) for restarts in (False, True))
