@@ -41,6 +41,10 @@ pub(crate) enum Feature {
     MessageBacklogs,
     /// Streams and append-only files record which keys are read.
     RecordedUses,
+    /// Nodes rank and group the matches of a search, and send content only for the rows of the reply.
+    StagedQueries,
+    /// A field of an index may be named like an option of the field before it.
+    FieldsNamedLikeOptions,
 }
 
 impl Feature {
@@ -54,6 +58,7 @@ impl Feature {
             CompletionRecords | VoterPlacement | SparseRegistry => 3,
             Documents | BloomFilters | Search => 3,
             Batches | MessageBacklogs | RecordedUses => 4,
+            StagedQueries | FieldsNamedLikeOptions => 4,
         }
     }
 

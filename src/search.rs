@@ -5,16 +5,17 @@
 //! of its journal. A background thread then reads these keys into records (`search/index.rs`). A query first indexes
 //! what is still left, so it sees every write from before its start.
 //!
-//! There are no posting lists and no graph, which would need garbage collection in a cache whose keys come and go. A
-//! query scans dense blocks of records (`search/table.rs`). Signatures rule out 64 records at a time, and one byte for
-//! each dimension gives a lower bound of a vector's distance (`search/vector.rs`). The best candidates are then read
-//! from the store and checked again (`search/scan.rs`), so results are exact and agree with the content they return.
+//! A query finds its candidates by postings (`search/postings.rs`), and matches their records (`search/table.rs`). Vectors
+//! have no graph, which would need garbage collection in a cache whose keys come and go. One byte for each dimension
+//! gives a lower bound of a distance (`search/vector.rs`), and only the best candidates are read from the store
+//! (`search/scan.rs`), so results are exact.
 //!
-//! A coordinator sends a [`Question`] to all owners, and merges their [`Answer`]s.
+//! A coordinator sends a [`Question`] to all owners, and merges their [`Answer`]s into [`Results`].
 
 mod aggregate;
 mod allowance;
 mod answer;
+mod backlog;
 mod catalog;
 mod column;
 mod index;
@@ -23,10 +24,12 @@ mod matching;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod model;
 mod positions;
+mod postings;
 mod query;
 mod record;
 mod reply;
 mod request;
+mod rows;
 mod scan;
 mod schema;
 mod source;
@@ -36,11 +39,11 @@ mod value;
 mod vector;
 mod words;
 
-pub(crate) use allowance::{Allowance, TIMED_OUT};
+pub(crate) use allowance::{ABANDONED, Allowance, Claim, Grant, TIMED_OUT, TOO_LARGE};
 pub(crate) use answer::{Answer, Question, Wanted, decode, encode};
 pub(crate) use catalog::{Catalog, Definition, Definitions, Known, add_definition, not_found};
 pub(crate) use info::write_info;
-pub(crate) use reply::write_results;
+pub(crate) use reply::Results;
 pub(crate) use request::{Request, TIMEOUT_DEFAULT};
 pub(crate) use scan::{Scope, answer};
 pub(crate) use schema::Schema;

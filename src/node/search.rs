@@ -6,17 +6,21 @@ use crate::cluster::now_ms;
 use crate::command::{self, Found};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::search::{self, Allowance, Question, Scope};
-use crate::server::{Call, Outcome};
+use crate::server::{Call, Outcome, Replies, sleep};
 use crate::slot::Rules;
 use crate::state::NodeHandle;
 use crate::task::{spawn_blocking, spawn_local};
 use bytes::Bytes;
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// The position of the client's request among the arguments.
 const REQUEST: usize = 3;
 const POLL: Duration = Duration::from_micros(500);
+/// So often a running scan is checked for whether its coordinator still waits.
+const WATCH: Duration = Duration::from_millis(20);
 const OUTDATED: Error = Error::new("TRYAGAIN slots or indexes have just changed");
 
 impl Node {
@@ -28,20 +32,34 @@ impl Node {
         let (node, stats, client) =
             (self.node.clone(), call.stats.clone(), call.session.client.clone());
         let place = call.replies.borrow_mut().reserve(args.payload_len(), false);
+        call.replies.borrow_mut().watches_input = true;
         let (replies, args, arrived) =
             (Rc::downgrade(call.replies), args.to_owned(), Instant::now());
         client.connection_state.note_work(true);
         spawn_local(async move {
             let _turn = node.server.search.scans.acquire().await;
-            if replies.strong_count() == 0 {
-                return;
+            let is_awaited = |it: &Replies| it.awaits(place) && !it.has_input_ended;
+            let is_gone = || replies.upgrade().is_none_or(|it| !is_awaited(&it.borrow()));
+            if is_gone() {
+                return client.kill();
             }
             let (own, began) = (node.clone(), Instant::now());
-            let scan = spawn_blocking(move || (answer(&own, args.args(), arrived), args));
-            let Ok((result, args)) = scan.await else { return client.kill() };
+            let is_abandoned = Arc::<AtomicBool>::default();
+            let flag = is_abandoned.clone();
+            let mut scan = spawn_blocking(move || (answer(&own, args.args(), arrived, flag), args));
+            let scanned = loop {
+                tokio::select! {
+                    biased;
+                    scanned = &mut scan => break scanned,
+                    () = sleep(WATCH) => is_abandoned.store(is_gone(), Relaxed),
+                }
+            };
+            let Ok((result, args)) = scanned else { return client.kill() };
             let (ns, request) = (began.elapsed().as_nanos() as u64, args.args().inner(REQUEST));
             let command = command::lookup(request).unwrap_or(found).id;
-            stats.executed(command, 1, ns, result.is_err().into());
+            // The coordinator asks again with a larger allowance.
+            let has_failed = result.as_ref().is_err_and(|it| *it != search::TOO_LARGE);
+            stats.executed(command, 1, ns, has_failed.into());
             node.server.note_slow(ns, command, request, &client);
             client.connection_state.note_work(false);
             let mut output = Output::default();
@@ -59,7 +77,12 @@ impl Node {
 }
 
 /// Returns the encoded answer, if this node has served the same keys from before the scan until after it.
-fn answer(node: &NodeHandle, args: Args<'_>, arrived: Instant) -> Result<Bytes, Error> {
+fn answer(
+    node: &NodeHandle,
+    args: Args<'_>,
+    arrived: Instant,
+    is_abandoned: Arc<AtomicBool>,
+) -> Result<Bytes, Error> {
     let server = &*node.server;
     let (question, request) = (search::decode::<Question>(args.at(2))?, args.inner(REQUEST));
     let command = command::find(question.command.as_bytes()).ok_or(Error::SYNTAX)?.id;
@@ -73,7 +96,7 @@ fn answer(node: &NodeHandle, args: Args<'_>, arrived: Instant) -> Result<Bytes, 
     let scope =
         Scope { slots: before.slots(), rules, may_read: &may_read, now: server.now_us() / 1000 };
     let deadline = arrived + Duration::from_millis(question.timeout_ms.into());
-    let allowance = Allowance { deadline, bytes: question.bytes_max };
+    let allowance = Allowance { deadline, bytes: question.bytes_max, is_abandoned };
     // Waiting for all locks, as a flush does, would make later transactions wait too.
     let prepared = node.ledger.prepared();
     while !prepared.is_empty() && !prepared.is_disjoint(&node.ledger.prepared()) {

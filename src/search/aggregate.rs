@@ -1,20 +1,28 @@
-//! The steps of FT.AGGREGATE, which the coordinator applies to the rows of all nodes.
+//! The steps of FT.AGGREGATE.
+//!
+//! The coordinator applies them to the rows of all nodes. So that it gets few rows, each node takes over the steps up to
+//! the first GROUPBY, SORTBY or LIMIT, and sends only its groups or its first rows. Those rows travel as they were before
+//! any step.
 
 mod expression;
+mod groups;
+
+pub(super) use groups::{Group, Groups};
 
 use super::allowance::Allowance;
-use super::value::{Named, SortKey, Value, value_of};
+use super::answer::Row;
+use super::value::{Named, SortKey, value_of};
 use super::words::{Words, invalid, name_of, shown};
 use crate::resp::Error;
 use expression::{Expression, is_true};
-use std::collections::{BTreeMap, BTreeSet};
+use groups::{FUNCTIONS, Function, Grouping, Reducer};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 const STEPS_MAX: usize = 64;
 const INPUTS_MAX: usize = 256;
 /// As in Redis, SORTBY without MAX or LIMIT keeps so many rows.
 const SORTED_DEFAULT: usize = 10;
-
-type Rows = Vec<Vec<Named>>;
 
 #[derive(Default)]
 pub(super) struct Pipeline {
@@ -30,7 +38,7 @@ pub(super) struct Pipeline {
 enum Step {
     Filter(Expression),
     Apply { expression: Expression, alias: String },
-    Group { by: Vec<String>, reducers: Vec<Reducer> },
+    Group(Grouping),
     Page(Page),
 }
 
@@ -46,29 +54,6 @@ struct SortField {
     name: String,
     is_descending: bool,
 }
-
-struct Reducer {
-    function: Function,
-    field: String,
-    alias: String,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum Function {
-    Count,
-    Sum,
-    Min,
-    Max,
-    Average,
-}
-
-const FUNCTIONS: [(&str, Function); 5] = [
-    ("count", Function::Count),
-    ("sum", Function::Sum),
-    ("min", Function::Min),
-    ("max", Function::Max),
-    ("avg", Function::Average),
-];
 
 pub(super) fn unknown_property(name: &str) -> Error {
     invalid(format_args!("Property `{}` not loaded nor in schema", shown(name)))
@@ -97,10 +82,8 @@ impl Pipeline {
             "LIMIT" => {
                 let (offset, count) = (words.count(option)?, Some(words.count(option)?));
                 // As in Redis, LIMIT belongs to the last SORTBY since GROUPBY, even with other steps between them.
-                let last = self
-                    .steps
-                    .iter_mut()
-                    .rfind(|it| matches!(it, Step::Page(_) | Step::Group { .. }));
+                let last =
+                    self.steps.iter_mut().rfind(|it| matches!(it, Step::Page(_) | Step::Group(_)));
                 if let Some(Step::Page(page)) = last {
                     (page.offset, page.count) = (offset, count);
                     return Ok(true);
@@ -168,7 +151,7 @@ impl Pipeline {
             ));
         }
         self.is_grouped = true;
-        Ok(Step::Group { by, reducers })
+        Ok(Step::Group(Grouping { by, reducers }))
     }
 
     fn parse_sort(&mut self, words: &mut Words<'_>) -> Result<Step, Error> {
@@ -190,95 +173,150 @@ impl Pipeline {
         Ok(Step::Page(page))
     }
 
-    /// Applies all steps. Returns the number of rows without regard to the pages since the last GROUPBY.
-    pub(super) fn run(&self, rows: &mut Rows, allowance: &mut Allowance) -> Result<usize, Error> {
-        let mut total = rows.len();
+    pub(super) fn share(&self) -> Share<'_> {
+        let each_row = self
+            .steps
+            .iter()
+            .take_while(|it| matches!(it, Step::Filter(_) | Step::Apply { .. }))
+            .count();
+        Share { each_row: &self.steps[..each_row], last: self.steps.get(each_row) }
+    }
+
+    /// Applies all steps to some of `total` rows, or those after the first GROUPBY to the groups of the nodes. Returns the
+    /// number of rows without regard to the pages since the last GROUPBY.
+    pub(super) fn run(
+        &self,
+        rows: &mut Vec<Row>,
+        mut total: usize,
+        mut of_nodes: Option<Vec<Group>>,
+        allowance: &mut Allowance,
+    ) -> Result<usize, Error> {
         for step in &self.steps {
             match step {
-                Step::Filter(expression) => {
-                    for row in std::mem::take(rows) {
-                        allowance.check_time()?;
-                        if is_true(&*expression.evaluate(&row)?) {
-                            rows.push(row)
-                        } else {
-                            total -= 1
-                        }
+                Step::Group(grouping) => {
+                    let mut groups = Groups::new(grouping);
+                    of_nodes
+                        .take()
+                        .into_iter()
+                        .flatten()
+                        .try_for_each(|it| groups.add(it, allowance))?;
+                    rows.drain(..).try_for_each(|row| groups.add_row(&row.fields, allowance))?;
+                    for fields in groups.into_results() {
+                        allowance.spend(fields.iter().map(|it| it.name.len()).sum())?;
+                        rows.push(Row { fields, ..Row::default() });
                     }
-                }
-                Step::Apply { expression, alias } => {
-                    for row in rows.iter_mut() {
-                        let field = Named::new(alias, expression.evaluate(row)?.into_owned());
-                        allowance.spend(field.bytes())?;
-                        match row.iter_mut().find(|it| it.name == field.name) {
-                            Some(old) => *old = field,
-                            None => row.push(field),
-                        }
-                    }
-                }
-                Step::Group { by, reducers } => {
-                    *rows = group(rows, by, reducers, allowance)?;
                     total = rows.len();
                 }
-                Step::Page(page) => *rows = page.of(std::mem::take(rows), allowance)?,
+                Step::Page(page) => {
+                    allowance.check_time()?;
+                    rows.sort_by_cached_key(|row| page.sort_keys(&row.fields));
+                    rows.truncate(page.end());
+                    rows.drain(..page.offset.min(rows.len()));
+                }
+                _ => {
+                    for mut row in std::mem::take(rows) {
+                        match step.apply(&mut row.fields, allowance)? {
+                            true => rows.push(row),
+                            false => total = total.saturating_sub(1),
+                        }
+                    }
+                }
             }
         }
         Ok(total)
     }
+
+    /// Applies FILTER and APPLY to a row that was read again with its content. Returns whether the row stays.
+    pub(super) fn repeat(
+        &self,
+        row: &mut Vec<Named>,
+        allowance: &mut Allowance,
+    ) -> Result<bool, Error> {
+        apply_all(&self.steps, row, allowance)
+    }
+}
+
+fn apply_all(
+    steps: &[Step],
+    row: &mut Vec<Named>,
+    allowance: &mut Allowance,
+) -> Result<bool, Error> {
+    for step in steps {
+        if !step.apply(row, allowance)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+impl Step {
+    /// Applies a FILTER or an APPLY. Returns whether the row stays.
+    fn apply(&self, row: &mut Vec<Named>, allowance: &mut Allowance) -> Result<bool, Error> {
+        allowance.check_time()?;
+        match self {
+            Step::Filter(expression) => return Ok(is_true(&*expression.evaluate(row)?)),
+            Step::Apply { expression, alias } => {
+                let field = Named::new(alias, expression.evaluate(row)?.into_owned());
+                allowance.spend(field.bytes())?;
+                match row.iter_mut().find(|it| it.name == field.name) {
+                    Some(old) => *old = field,
+                    None => row.push(field),
+                }
+            }
+            Step::Group(_) | Step::Page(_) => {}
+        }
+        Ok(true)
+    }
 }
 
 impl Page {
-    fn of(&self, mut rows: Rows, allowance: &Allowance) -> Result<Rows, Error> {
-        // The sort is stable, so the field that is sorted last decides first.
-        for &SortField { ref name, is_descending } in self.by.iter().rev() {
-            allowance.check_time()?;
-            rows.sort_by_cached_key(|row| SortKey {
-                value: value_of(row, name).clone(),
-                is_descending,
-            });
-        }
-        Ok(rows.into_iter().skip(self.offset).take(self.count.unwrap_or(SORTED_DEFAULT)).collect())
+    fn end(&self) -> usize {
+        self.offset.saturating_add(self.count.unwrap_or(SORTED_DEFAULT))
+    }
+
+    fn sort_keys(&self, row: &[Named]) -> Vec<SortKey> {
+        let key = |by: &SortField| SortKey {
+            value: value_of(row, &by.name).clone(),
+            is_descending: by.is_descending,
+        };
+        self.by.iter().map(key).collect()
     }
 }
 
-fn group(
-    rows: &Rows,
-    by: &[String],
-    reducers: &[Reducer],
-    allowance: &mut Allowance,
-) -> Result<Rows, Error> {
-    let mut groups: BTreeMap<Vec<SortKey>, Vec<&[Named]>> = BTreeMap::new();
-    for row in rows {
-        let key = by.iter().map(|name| SortKey::ascending(value_of(row, name).clone()));
-        let members = groups.entry(key.collect()).or_default();
-        let names = by.iter().filter(|_| members.is_empty());
-        allowance.spend(names.map(|name| size_of::<Named>() + name.len()).sum())?;
-        members.push(row);
-    }
-    let mut grouped = Vec::new();
-    for (key, members) in groups {
-        let mut row: Vec<_> =
-            by.iter().zip(key).map(|(name, it)| Named::new(name, it.value)).collect();
-        for reducer in reducers {
-            let field = Named::new(&reducer.alias, Value::Number(reducer.reduce(&members)));
-            allowance.spend(field.bytes())?;
-            row.push(field);
-        }
-        grouped.push(row);
-    }
-    Ok(grouped)
+/// The steps that a node takes over: those that look at one row at a time, and the next one.
+pub(super) struct Share<'a> {
+    each_row: &'a [Step],
+    last: Option<&'a Step>,
 }
 
-impl Reducer {
-    /// Leaves out the rows in which the field is no number.
-    fn reduce(&self, rows: &[&[Named]]) -> f64 {
-        let numbers = || rows.iter().filter_map(|row| value_of(row, &self.field).number());
-        let sum = || numbers().reduce(|a, b| a + b).unwrap_or(f64::NAN);
-        match self.function {
-            Function::Count => rows.len() as f64,
-            Function::Sum => sum(),
-            Function::Min => numbers().fold(f64::INFINITY, f64::min),
-            Function::Max => numbers().fold(f64::NEG_INFINITY, f64::max),
-            Function::Average => sum() / numbers().count() as f64,
+impl<'a> Share<'a> {
+    /// Returns how many first rows the coordinator needs.
+    pub(super) fn rows_max(&self) -> usize {
+        match self.last {
+            Some(Step::Page(page)) => page.end(),
+            Some(_) => 0,
+            None => usize::MAX,
         }
+    }
+
+    pub(super) fn groups(&self) -> Option<Groups<'a>> {
+        if let Step::Group(grouping) = self.last? { Some(Groups::new(grouping)) } else { None }
+    }
+
+    /// Returns a row as the last step gets it, unless a FILTER removes the row.
+    pub(super) fn prepare<'r>(
+        &self,
+        row: &'r [Named],
+        allowance: &Allowance,
+    ) -> Result<Option<Cow<'r, [Named]>>, Error> {
+        let mut row = Cow::Borrowed(row);
+        // The changed row is not kept, so its memory counts only against a copy of the allowance.
+        let stays = self.each_row.is_empty()
+            || apply_all(self.each_row, row.to_mut(), &mut allowance.clone())?;
+        Ok(stays.then_some(row))
+    }
+
+    pub(super) fn sort_keys(&self, row: &[Named]) -> Vec<SortKey> {
+        if let Some(Step::Page(page)) = self.last { page.sort_keys(row) } else { Vec::new() }
     }
 }

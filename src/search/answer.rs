@@ -1,5 +1,6 @@
 //! What a coordinator asks the nodes, and what they answer. Both travel as CBOR in `LARDER SEARCH`.
 
+use super::aggregate::Group;
 use super::matching::Corpus;
 use super::value::{Named, SortKey};
 use super::words::invalid;
@@ -8,6 +9,8 @@ use crate::slot::SLOTS;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
+
+pub(super) type Key = serde_bytes::ByteBuf;
 
 /// The client's request follows this in the arguments.
 #[derive(Serialize, Deserialize)]
@@ -31,10 +34,17 @@ pub(crate) enum Wanted {
     Rows(Option<Corpus>),
     /// The same, even while the index is being built. Deleting these keys frees the memory that building may wait for.
     RowsSoFar,
+    /// Like `Rows`, but rows may lack their content, and the node takes over the first steps of FT.AGGREGATE.
+    Ranks(Option<Corpus>),
+    /// The whole rows of those of these keys that the node has.
+    Content {
+        corpus: Option<Corpus>,
+        keys: Vec<Key>,
+    },
 }
 
-/// A match.
-#[derive(Serialize, Deserialize)]
+/// A match, or a group of FT.AGGREGATE.
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct Row {
     #[serde(with = "serde_bytes")]
     pub(super) key: Vec<u8>,
@@ -43,9 +53,18 @@ pub(super) struct Row {
     pub(super) order: SortKey,
     pub(super) score: f64,
     pub(super) fields: Vec<Named>,
+    /// It has only the fields that the steps of FT.AGGREGATE use.
+    #[serde(default)]
+    pub(super) lacks_content: bool,
 }
 
 impl Row {
+    /// Returns whether it has the place of an earlier row of its key, which lacks its content.
+    pub(super) fn ranks_like(&self, earlier: &Row) -> bool {
+        let has = |field: &Named| self.fields.iter().any(|it| it == field);
+        self.rank == earlier.rank && self.order == earlier.order && earlier.fields.iter().all(has)
+    }
+
     pub(super) fn bytes(&self) -> usize {
         size_of::<Row>()
             + self.key.len()
@@ -77,6 +96,14 @@ pub(crate) struct Answer {
     pub(super) failure: Option<Failure>,
     pub(super) matches: u64,
     pub(super) rows: Vec<Row>,
+    /// The first rows, which a node that has all keys has left out.
+    pub(super) skipped: usize,
+    /// Set instead of rows if the node has taken over a GROUPBY, with some matches that count as used.
+    pub(super) groups: Option<Vec<Group>>,
+    pub(super) used: Vec<Key>,
+    /// Of [`Wanted::Content`]: the keys that match no longer, and whether others were left out for their size.
+    pub(super) gone: Vec<Key>,
+    pub(crate) is_cut: bool,
 }
 
 impl Answer {
@@ -97,6 +124,10 @@ impl Answer {
             sum.failure = sum.failure.or(answer.failure);
             sum.matches += answer.matches;
             sum.rows.extend(answer.rows);
+            sum.groups.iter_mut().zip(answer.groups).for_each(|(all, more)| all.extend(more));
+            sum.used.extend(answer.used);
+            sum.gone.extend(answer.gone);
+            sum.is_cut |= answer.is_cut;
         }
         sum.slots.sort_by_key(|range| range.start);
         let end =
@@ -119,7 +150,7 @@ impl Answer {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.rows.iter().map(Row::bytes).sum()
+        self.rows.iter().map(Row::bytes).chain(self.groups.iter().flatten().map(Group::bytes)).sum()
     }
 
     pub(crate) fn into_keys(self) -> Vec<Vec<u8>> {

@@ -1,5 +1,6 @@
 //! The indexes of a cluster as a member knows them, and the thread that updates those of a node.
 
+use super::allowance::SharedMemory;
 use super::index::{Index, Status};
 use super::schema::Schema;
 use super::words::{invalid, shown};
@@ -103,12 +104,15 @@ pub(crate) struct Catalog {
     state: Arc<Mutex<State>>,
     /// Limits the threads that scan at the same time.
     pub(crate) scans: Semaphore,
+    /// At a coordinator, for the rows of all queries.
+    pub(crate) memory: SharedMemory,
 }
 
 impl Catalog {
     pub(crate) fn new(workers: usize) -> Self {
         // With only one scan at a time, a slow query would hold up all others.
-        Catalog { state: Arc::default(), scans: Semaphore::new(workers.max(4)) }
+        let scans = Semaphore::new(workers.max(4));
+        Catalog { state: Arc::default(), scans, memory: SharedMemory::default() }
     }
 
     /// Makes these the indexes of the member. With a store, it begins to build the new ones.

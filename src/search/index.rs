@@ -4,17 +4,18 @@
 //! takes the marks, and then reads each key as it is by now. A change after that read leaves a new mark.
 
 use super::allowance::TIMED_OUT;
+use super::backlog::Backlog;
 use super::positions::Positions;
 use super::record::{Record, outdated_at};
 use super::schema::Schema;
 use super::source::Source;
-use super::table::{Blocks, Entry, Table};
+use super::table::{Entry, Table};
 use crate::collections::Cursor;
 use crate::resp::Error;
 use crate::slot::SlotSet;
 use crate::store::{Change, ChangedKey, DbSet, Feed, Recorder, Store};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::thread::Thread;
 use std::time::{Duration, Instant};
@@ -22,9 +23,10 @@ use std::time::{Duration, Instant};
 /// As in Redis, only the keys of this database are indexed.
 const DB: u8 = 0;
 const ONLY_DB: DbSet = 1 << DB;
-/// While the marked keys have more bytes, their writers pause. Otherwise queries would wait ever longer.
-const BACKLOG_BYTES_MAX: usize = 2 << 20;
-const PAUSE: Duration = Duration::from_millis(2);
+/// One huge key counts for no more bytes in the backlog, or it would stop the writers of all other keys.
+const MARK_BYTES_MAX: usize = 64 << 10;
+/// So many holes may wait for new keys. Closing them all at once must not take long.
+const HOLES_MAX: usize = 256;
 /// For so long at a time is an index built, before other indexes and queries get their turn.
 const SLICE: Duration = Duration::from_millis(10);
 /// Building waits for eviction while memory exceeds the limit by this part of it.
@@ -32,8 +34,8 @@ const EXCESS_PART: u64 = 50;
 
 #[derive(Default)]
 struct Marks {
-    keys: HashSet<Arc<[u8]>>,
-    bytes: usize,
+    /// With the bytes that each counts for in the backlog.
+    keys: HashMap<Arc<[u8]>, usize>,
     /// All keys from before these marks are gone.
     is_flushed: bool,
     /// Other keys have taken their place.
@@ -45,6 +47,7 @@ struct Marker {
     store: Arc<Store>,
     schema: Arc<Schema>,
     marks: Mutex<Marks>,
+    backlog: Backlog,
     positions: Arc<Mutex<Positions>>,
     indexer: Thread,
 }
@@ -70,8 +73,7 @@ impl Recorder for Marker {
             Change::Found(view) | Change::Written(view) | Change::Edited { view, .. }
                 if self.schema.key_type.is(view.value.kind()) =>
             {
-                // One huge key must not stop the writers of all others.
-                view.charged.min(BACKLOG_BYTES_MAX / 32)
+                view.charged
             }
             Change::Removed => self.positions.lock().release(&name, &self.store.budget),
             // A value of another type may have replaced an indexed one.
@@ -81,10 +83,12 @@ impl Recorder for Marker {
         if marks.keys.is_empty() {
             self.indexer.unpark();
         }
-        if marks.keys.insert(name) {
-            marks.bytes += value_bytes + key.name.len() + 64;
-        }
-        PAUSE * (marks.bytes / BACKLOG_BYTES_MAX).min(50) as u32
+        let bytes = (value_bytes + key.name.len() + 64).min(MARK_BYTES_MAX);
+        marks.keys.entry(name).or_insert_with(|| {
+            self.backlog.add(bytes);
+            bytes
+        });
+        self.backlog.pause()
     }
 
     /// A marked key is ahead of the walk if the walk has begun again, or if the key has got another slot.
@@ -116,10 +120,11 @@ pub(crate) struct Status {
     pub(crate) lacks_memory: bool,
 }
 
-/// What a query scans.
-pub(super) struct Snapshot {
-    pub(super) blocks: Blocks,
-    pub(super) status: Status,
+/// A key that has to be read again.
+struct Mark {
+    key: Arc<[u8]>,
+    /// What it counts for in the backlog.
+    bytes: usize,
 }
 
 #[derive(Default)]
@@ -128,7 +133,7 @@ struct Writer {
     feed: Option<Feed>,
     table: Table,
     /// Marks that have been taken, and are not indexed yet.
-    taken: Vec<Arc<[u8]>>,
+    taken: Vec<Mark>,
     /// The keys that building has visited, and those that the store had when it began.
     visited: u64,
     expected: u64,
@@ -153,7 +158,9 @@ impl Index {
     pub(super) fn new(store: Arc<Store>, schema: Arc<Schema>, indexer: Thread) -> Self {
         let writer = Writer::default();
         let (marks, positions) = (Mutex::default(), writer.table.positions.clone());
-        let marker = Arc::new(Marker { store: store.clone(), schema, marks, positions, indexer });
+        let backlog = Backlog::default();
+        let marker =
+            Arc::new(Marker { store: store.clone(), schema, marks, backlog, positions, indexer });
         Index { store, marker, writer: Mutex::new(writer), status: Mutex::default() }
     }
 
@@ -203,15 +210,23 @@ impl Index {
         has_more || !self.marker.marks.lock().keys.is_empty()
     }
 
-    /// Indexes all changes so far, and returns the result. Its status tells whether the index is still being built.
-    pub(super) fn snapshot(&self, now: u64, deadline: Instant) -> Result<Snapshot, Error> {
+    /// Indexes all changes so far, and passes the table, which is locked meanwhile. The status tells whether the index
+    /// is still being built.
+    pub(super) fn with_table<T>(
+        &self,
+        now: u64,
+        deadline: Instant,
+        read: impl FnOnce(&Table, Status) -> T,
+    ) -> Result<T, Error> {
         let mut writer = self.writer.try_lock_until(deadline).ok_or(TIMED_OUT)?;
         self.take_marks(&mut writer, now);
         if !self.update(&mut writer, now, deadline) {
             self.marker.indexer.unpark();
             return Err(TIMED_OUT);
         }
-        Ok(Snapshot { blocks: writer.table.blocks.clone(), status: self.status() })
+        let result = read(&writer.table, self.status());
+        MutexGuard::unlock_fair(writer);
+        Ok(result)
     }
 
     fn lacks_memory(&self) -> bool {
@@ -232,18 +247,20 @@ impl Index {
             writer.visited = 0;
             writer.expected = self.store.lock_none(DB, now).databases()[usize::from(DB)].keys;
         }
-        writer.taken.extend(marks.keys.into_iter().chain(writer.table.outdated(now)));
+        let keys = marks.keys.into_iter().chain(writer.table.outdated(now).map(|key| (key, 0)));
+        writer.taken.extend(keys.map(|(key, bytes)| Mark { key, bytes }));
     }
 
     /// Indexes the taken marks, and builds for a slice. Returns false if marks are left at the deadline.
     fn update(&self, writer: &mut Writer, now: u64, deadline: Instant) -> bool {
         let slice_end = Instant::now() + SLICE;
-        while Instant::now() < deadline {
-            if let Some(key) = writer.taken.pop() {
+        while let Some(began) = Some(Instant::now()).filter(|it| *it < deadline) {
+            if let Some(Mark { key, bytes }) = writer.taken.pop() {
                 self.index(&mut writer.table, key, now);
                 self.charge(writer);
+                self.marker.backlog.finish(bytes, began.elapsed());
             } else if let Some(feed) = writer.feed.as_mut().filter(|it| it.is_filling())
-                && Instant::now() < slice_end
+                && began < slice_end
                 && !self.lacks_memory()
             {
                 writer.visited += feed.step(now).0;
@@ -253,6 +270,7 @@ impl Index {
                 break;
             }
         }
+        writer.table.close_holes(self.schema());
         self.charge(writer);
         let share = (writer.visited as f64 / writer.expected.max(1) as f64).min(0.99);
         *self.status.lock() = Status {
@@ -275,7 +293,10 @@ impl Index {
         });
         match entry {
             Some(entry) => table.insert(schema, entry),
-            None => table.remove(&key),
+            None => table.remove(schema, &key),
+        }
+        if table.holes() > HOLES_MAX {
+            table.close_holes(schema);
         }
     }
 

@@ -1,4 +1,5 @@
-//! The reply to FT.INFO. Libraries read the definition and the fields by position, so their order is that of Redis.
+//! The reply to FT.INFO. Libraries read it by position, so its order is that of Redis. The first 24 entries are those of
+//! RediSearch 2.4, which node-redis 4 expects. Entries about structures that Larder lacks are 0.
 
 use super::answer::Answer;
 use super::schema::{FLAGS, Field, FieldKind, Schema};
@@ -7,6 +8,37 @@ use super::text::default_stop_words;
 use super::vector::{ELEMENTS, METRICS};
 use super::words::name_of;
 use crate::resp::{Proto, Reply};
+
+const UNKNOWN_SIZES: [&str; 14] = [
+    "max_doc_id",
+    "num_terms",
+    "num_records",
+    "inverted_sz_mb",
+    "vector_index_sz_mb",
+    "total_inverted_index_blocks",
+    "offset_vectors_sz_mb",
+    "doc_table_size_mb",
+    "sortable_values_size_mb",
+    "key_table_size_mb",
+    "records_per_doc_avg",
+    "bytes_per_record_avg",
+    "offsets_per_term_avg",
+    "offset_bits_per_record_avg",
+];
+const GARBAGE_COLLECTION: [&str; 7] = [
+    "bytes_collected",
+    "total_ms_run",
+    "total_cycles",
+    "average_cycle_time_ms",
+    "last_run_time_ms",
+    "gc_numeric_trees_missed",
+    "gc_blocks_denied",
+];
+const CURSORS: [&str; 4] = ["global_idle", "global_total", "index_capacity", "index_total"];
+
+fn zeros<'a>(names: &[&'static str]) -> impl Iterator<Item = (&'static str, Item<'a>)> {
+    names.iter().map(|name| (*name, Item::Count(0)))
+}
 
 enum Item<'a> {
     Text(&'a [u8]),
@@ -66,15 +98,22 @@ pub(crate) fn write_info(name: &[u8], schema: &Schema, answer: &Answer, reply: &
             Item::List(schema.fields.iter().map(|it| attribute(it, reply.proto)).collect()),
         ),
         ("num_docs", Item::Count(answer.matches)),
-        ("total_index_memory_sz_mb", Item::Number(answer.index_bytes as f64 / f64::from(1 << 20))),
+    ];
+    all.extend(zeros(&UNKNOWN_SIZES));
+    all.extend([
         ("hash_indexing_failures", Item::Count(answer.failures)),
         ("indexing", Item::Count(answer.check_built().is_err().into())),
         ("percent_indexed", Item::Number(answer.built)),
-        ("Index Errors", Item::Map(errors)),
-    ];
+        ("gc_stats", Item::Map(zeros(&GARBAGE_COLLECTION).collect())),
+        ("cursor_stats", Item::Map(zeros(&CURSORS).collect())),
+    ]);
     if schema.stop_words != default_stop_words() {
         all.push(("stopwords_list", Item::List(schema.stop_words.iter().map(text).collect())));
     }
+    all.extend([
+        ("total_index_memory_sz_mb", Item::Number(answer.index_bytes as f64 / f64::from(1 << 20))),
+        ("Index Errors", Item::Map(errors)),
+    ]);
     if schema.fields.iter().any(|it| matches!(it.kind, FieldKind::Vector { .. })) {
         all.push((
             "vector_search",

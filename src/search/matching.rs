@@ -2,7 +2,7 @@
 
 use super::query::{Filter, Query, Term};
 use super::record::{Indexed, Record};
-use super::table::Block;
+use super::table::{Block, Table};
 use crate::collections::geohash::Point;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeBounds;
@@ -44,13 +44,16 @@ impl Term {
     fn count(&self, record: &Record, most: usize) -> usize {
         self.pattern.count(record.fields[self.field].terms(), most)
     }
-
-    fn candidates(&self, block: &Block) -> u64 {
-        self.bits.map_or(u64::MAX, |bits| block.may_have(bits))
-    }
 }
 
 impl Query {
+    /// Prepares its vectors for the codes of a table.
+    pub(super) fn adapt(&mut self, table: &Table) {
+        for clause in &mut self.vectors {
+            table.centerings.get(&clause.field).inspect(|it| clause.vector.adapt(it));
+        }
+    }
+
     /// Returns whether the filter needs exact vectors, which the records of a table lack.
     pub(super) fn has_vector_range(&self) -> bool {
         self.vectors.len() > usize::from(self.nearest.is_some())
@@ -61,26 +64,17 @@ impl Query {
         record.fields[clause.field].vector().map(|it| clause.vector.distance(it))
     }
 
-    /// Returns those entries `among` a mask that may match a filter. It leaves out none that does.
-    pub(super) fn candidates(&self, filter: &Filter, block: &Block, among: u64) -> u64 {
+    /// Returns those entries `among` a mask that the codes of their vectors do not rule out as matches of a filter.
+    pub(super) fn within_reach(&self, filter: &Filter, block: &Block, among: u64) -> u64 {
         match filter {
-            _ if among == 0 => 0,
-            Filter::Nothing => 0,
+            _ if among == 0 || !self.has_vector_range() => among,
             Filter::And(parts) => {
-                // Vectors cost the most, so they come last.
-                let is_range = |it: &&Filter| matches!(it, Filter::VectorRange { .. });
-                let in_order =
-                    parts.iter().filter(|it| !is_range(it)).chain(parts.iter().filter(is_range));
-                in_order.fold(among, |left, part| self.candidates(part, block, left))
+                parts.iter().fold(among, |left, part| self.within_reach(part, block, left))
             }
-            Filter::Or(parts) => {
-                parts.iter().fold(0, |found, it| found | self.candidates(it, block, among & !found))
-            }
-            Filter::Weighted { filter, .. } => self.candidates(filter, block, among),
-            Filter::Word(word) => {
-                among & self.words[*word].iter().fold(0, |found, it| found | it.candidates(block))
-            }
-            Filter::Tag(term) => among & term.candidates(block),
+            Filter::Or(parts) => parts
+                .iter()
+                .fold(0, |found, it| found | self.within_reach(it, block, among & !found)),
+            Filter::Weighted { filter, .. } => self.within_reach(filter, block, among),
             Filter::VectorRange { clause, radius } => {
                 let (clause, mut found) = (&self.vectors[*clause], 0);
                 block.bound(clause.field, &clause.vector, among, |row, it| {
@@ -124,10 +118,8 @@ impl Query {
                 record.fields[field].numbers().iter().any(|it| (min, max).contains(it))
             }
             Filter::Circle { field, center, meters } => {
-                let mut places = record.fields[field].numbers().as_chunks().0.iter();
-                places.any(|&[longitude, latitude]| {
-                    center.distance(Point { longitude, latitude }) <= meters
-                })
+                let mut places = record.fields[field].numbers().iter();
+                places.any(|&geohash| center.distance(Point::of_score(geohash)) <= meters)
             }
             Filter::Missing { field } => matches!(record.fields[field], Indexed::Missing),
             Filter::VectorRange { clause, radius } => {

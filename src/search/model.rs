@@ -2,7 +2,7 @@
 
 use super::index::Index;
 use super::record::Record;
-use super::{Allowance, Request, Schema, Scope, Wanted, answer, decode, encode, write_results};
+use super::{Allowance, Answer, Request, Results, Schema, Scope, Wanted, answer, decode, encode};
 use crate::extensions::json::{Document, parse};
 use crate::resp::{ArgsBuf, Output, Proto, Reply};
 use crate::slot::SlotSet;
@@ -41,8 +41,8 @@ static INDEX: LazyLock<Index> = LazyLock::new(|| {
     index
 });
 
-/// Takes each line as an argument. Nothing may panic, and the index may rule out no document that matches. Returns
-/// whether the lines are a valid search.
+/// Takes each line as an argument. Nothing may panic, the index may rule out no document that matches, and the steps
+/// that a node takes over may change no reply. Returns whether the lines are a valid search.
 #[cfg_attr(test, allow(unreachable_pub, reason = "the fuzzer calls it"))]
 pub fn check_search(bytes: &[u8]) -> bool {
     let (lines, index) = (bytes.split(|&it| it == b'\n'), &*INDEX);
@@ -56,8 +56,17 @@ pub fn check_search(bytes: &[u8]) -> bool {
         ));
         let request = Request::parse(args.args(), index.schema()).ok()?;
         let scope = Scope { slots: &SlotSet::all(), rules: 0, may_read: &|_| true, now: 1 };
-        let allowance = Allowance { deadline: in_a_minute(), bytes: 1 << 20 };
-        let answer = answer(index, &scope, Wanted::Rows(None), args.args(), allowance).ok()?;
+        let mut allowance = Allowance::new(in_a_minute(), 1 << 20);
+        let ask = |wanted| {
+            let answer = answer(index, &scope, wanted, args.args(), allowance.clone()).ok()?;
+            encode(&answer)
+                .and_then(|it| decode::<Answer>(&it))
+                .expect("an answer reaches the coordinator")
+                .into()
+        };
+        let answers: [Option<Answer>; 2] = [Wanted::Rows(None), Wanted::Ranks(None)].map(ask);
+        let [answer, staged] = answers;
+        let answer = answer?;
         let query = &request.query;
         let records = (0..9).filter_map(|key| {
             index.read(&[key], 1, |it, _| Record::read(index.schema(), it, true).ok())?
@@ -69,15 +78,14 @@ pub fn check_search(bytes: &[u8]) -> bool {
             answer.matches as usize,
             matching.take(query.nearest.unwrap_or(usize::MAX)).count()
         );
-        let answer =
-            encode(&answer).and_then(|it| decode(&it)).expect("an answer reaches the coordinator");
-        write_results(
-            &request,
-            answer,
-            allowance,
-            &mut Reply::new(&mut Output::default(), Proto::Resp3),
-        )
-        .ok()
+        let [whole, staged] = [Some(answer), staged].map(|answer| {
+            let (results, mut output) =
+                (Results::of(&request, answer?, &mut allowance).ok()?, Output::default());
+            results.write(&request, &mut Reply::new(&mut output, Proto::Resp3));
+            Some(output.take())
+        });
+        assert_eq!(whole, staged);
+        whole
     };
     is_valid("FT.SEARCH").or(is_valid("FT.AGGREGATE")).is_some()
 }

@@ -4,17 +4,18 @@ use super::schema::{Field, FieldKind, Flag, Schema};
 use super::source::Source;
 use super::text::{Terms, normalize, words};
 use super::words::{parse_number, shown};
+use crate::collections::geohash::Point;
 use crate::extensions::json::{Json, JsonType};
 use crate::store::allocated;
 use std::borrow::Cow;
 
 /// The content of one field.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(super) enum Indexed {
     Missing,
     /// Words or tags: see [`Terms`].
     Terms(Box<[u8]>),
-    /// Numbers, or longitudes and latitudes in turn.
+    /// Numbers, or the geohashes of places.
     Numbers(Box<[f64]>),
     /// Empty for null, and in a table, which keeps a code instead.
     Vector(Box<[f64]>),
@@ -116,7 +117,7 @@ impl Reader<'_> {
                 FieldKind::Text { .. } if string.is_empty() && keeps_empty => terms.push(""),
                 FieldKind::Text { weight } => {
                     terms.begin_string();
-                    for word in words(string, &self.schema.stop_words) {
+                    for word in words(string).filter(|it| !self.schema.stop_words.contains(it)) {
                         terms.push(&word);
                         self.length += weight;
                     }
@@ -133,7 +134,7 @@ impl Reader<'_> {
                     numbers.push(parse_number(string).ok_or_else(|| malformed("numeric"))?)
                 }
                 FieldKind::Geo => {
-                    numbers.extend(parse_place(string).ok_or_else(|| malformed("geo"))?)
+                    numbers.push(parse_place(string).ok_or_else(|| malformed("geo"))?)
                 }
                 FieldKind::Vector { space, .. } => numbers = space.decode(string)?,
             }
@@ -163,14 +164,11 @@ fn as_in_hash(value: Json<'_>, kind: FieldKind) -> Result<Cow<'_, [u8]>, String>
     })
 }
 
-fn parse_place(text: &[u8]) -> Option<[f64; 2]> {
-    let mut parts = text.splitn(2, |it| b", ".contains(it)).map(|it| parse_number(it.trim_ascii()));
-    let (longitude, latitude) = (parts.next()??, parts.next()??);
-    is_place(longitude, latitude).then_some([longitude, latitude])
-}
-
-pub(super) fn is_place(longitude: f64, latitude: f64) -> bool {
-    longitude.abs() <= 180.0 && latitude.abs() <= 90.0
+/// Returns the geohash of a place.
+fn parse_place(text: &[u8]) -> Option<f64> {
+    let mut parts =
+        text.splitn(2, |it| b", ".contains(it)).map(|it| parse_number(it.trim_ascii_start()));
+    Point::new(parts.next()??, parts.next()??).map(Point::score)
 }
 
 /// Returns the first time at which a hash may have another record without any write, because fields expire.

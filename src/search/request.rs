@@ -1,10 +1,11 @@
 //! The arguments of FT.SEARCH and FT.AGGREGATE. The coordinator and each node parse them alike.
 
-use super::aggregate::{Pipeline, unknown_property};
+use super::aggregate::{Pipeline, Share, unknown_property};
+use super::answer::Row;
 use super::column::{Column, Origin};
-use super::query::{self, Query, Settings};
-use super::schema::Schema;
-use super::source::KeyType;
+use super::query::{self, Filter, Query, Settings};
+use super::schema::{FieldKind, Flag, Schema};
+use super::source::{Identifier, KeyType};
 use super::words::{Words, invalid, shown, unsupported};
 use crate::resp::{Args, Error};
 use std::collections::{HashMap, HashSet};
@@ -53,6 +54,8 @@ struct Listed<'a> {
 struct Options<'a> {
     settings: Settings<'a>,
     pipeline: Option<Pipeline>,
+    /// Those of FILTER and GEOFILTER.
+    filters: Vec<Filter>,
     listed: Vec<Listed<'a>>,
     has_all_fields: bool,
     has_content: bool,
@@ -76,8 +79,13 @@ impl Request {
             )));
         }
         let arguments: Vec<_> = args.from(3).collect();
-        let options = Options::parse(&mut Words(&arguments), schema, args.is(0, "FT.AGGREGATE"))?;
-        let query = query::parse(args.at(2), schema, &options.settings)?;
+        let mut options =
+            Options::parse(&mut Words(&arguments), schema, args.is(0, "FT.AGGREGATE"))?;
+        let mut query = query::parse(args.at(2), schema, &options.settings)?;
+        if !options.filters.is_empty() {
+            options.filters.push(query.filter);
+            query.filter = Filter::And(std::mem::take(&mut options.filters));
+        }
         if options.needs_positions && query.words.len() > 1 {
             return Err(unsupported("SLOP and INORDER, only exact phrases in quotes"));
         }
@@ -125,6 +133,26 @@ impl Request {
         Ok(request)
     }
 
+    /// Returns whether rows have fields that are needed only for the reply.
+    pub(super) fn defers_content(&self) -> bool {
+        let has_more = self.has_whole_hashes || self.columns.iter().any(|it| !it.is_input);
+        has_more && self.pipeline.as_ref().is_none_or(|it| !it.is_grouped)
+    }
+
+    /// Returns the steps of FT.AGGREGATE that a node can take over. Only the coordinator knows the matches of KNN.
+    pub(super) fn share(&self) -> Option<Share<'_>> {
+        self.pipeline.as_ref().filter(|_| self.query.nearest.is_none()).map(Pipeline::share)
+    }
+
+    /// Puts the rows of all nodes into their order, and leaves only the nearest ones for KNN.
+    pub(super) fn arrange(&self, rows: &mut Vec<Row>) {
+        rows.sort_by(|a, b| a.rank.cmp(&b.rank).then_with(|| a.key.cmp(&b.key)));
+        if let Some(nearest) = self.query.nearest {
+            rows.truncate(nearest);
+            rows.sort_by(|a, b| a.order.cmp(&b.order));
+        }
+    }
+
     /// Returns whether the reply depends on the scores of words.
     pub(crate) fn needs_corpus(&self) -> bool {
         let is_ranked = matches!(self.order.by, Origin::Score) && self.pipeline.is_none();
@@ -143,6 +171,7 @@ impl<'a> Options<'a> {
                 fields,
             },
             pipeline: aggregates.then(Pipeline::default),
+            filters: Vec::new(),
             listed: Vec::new(),
             has_all_fields: !aggregates,
             has_content: true,
@@ -217,6 +246,28 @@ impl<'a> Options<'a> {
                 let named = names.iter().map(find).collect::<Result<HashSet<_>, _>>()?;
                 self.settings.fields.retain(|it| named.is_empty() || named.contains(it));
             }
+            "FILTER" | "GEOFILTER" => {
+                let name = words.field(option)?;
+                let field =
+                    schema.position(name.as_bytes()).ok_or_else(|| unknown_property(name))?;
+                let filter = match (option, schema.fields[field].kind) {
+                    ("FILTER", FieldKind::Numeric) => Filter::Numbers {
+                        field,
+                        min: words.bound(option)?,
+                        max: words.bound(option)?,
+                    },
+                    ("GEOFILTER", FieldKind::Geo) => Filter::circle(field, option, words)?,
+                    (_, kind) => {
+                        return Err(invalid(format_args!(
+                            "{option} cannot use the {} field `{}`",
+                            kind.name(),
+                            shown(name)
+                        )));
+                    }
+                };
+                let is_indexed = !schema.fields[field].has(Flag::NoIndex);
+                self.filters.push(if is_indexed { filter } else { Filter::Nothing });
+            }
             "RETURN" => {
                 self.parse_list(option, words)?;
                 self.has_all_fields = false;
@@ -272,26 +323,33 @@ impl<'a> Options<'a> {
         let distances = query.vectors.iter().filter_map(|it| it.alias.as_deref());
         let root = (self.has_all_fields && schema.key_type == KeyType::Json).then_some("$");
         let first = distances.chain(self.sort_by).filter(is_returned).chain(root);
+        let inputs = self.pipeline.as_ref().map_or(&[][..], |it| &it.inputs);
         let (mut columns, mut names) = (Vec::new(), HashSet::new());
+        let mut add = |name: &str, origin: Origin, is_listed: bool| {
+            let is_input = inputs.iter().any(|it| it == name);
+            columns.push(Column { name: name.to_owned(), origin, is_input, is_listed });
+        };
         if self.has_scores && self.pipeline.is_some() && names.insert("__score") {
-            columns.push(Column { name: "__score".to_owned(), origin: Origin::Score });
+            add("__score", Origin::Score, true);
         }
+        let has_whole_hashes = self.has_all_fields && schema.key_type == KeyType::Hash;
+        let stored = |name| Identifier::new(name, KeyType::Hash).map(Origin::Stored);
         for Listed { name, alias } in
             first.map(|name| Listed { name, alias: name }).chain(self.listed.iter().copied())
         {
-            if names.insert(alias) {
-                columns.push(Column {
-                    name: alias.to_owned(),
-                    origin: Origin::loaded(name, schema, query)?,
-                });
+            match Origin::loaded(name, schema, query)? {
+                _ if !names.insert(alias) => {}
+                // A whole hash has its numbers as they are stored.
+                Origin::Field(field) if has_whole_hashes && self.pipeline.is_none() => {
+                    add(alias, stored(&schema.fields[field].identifier.text)?, true);
+                }
+                origin => add(alias, origin, true),
             }
         }
-        for name in
-            self.pipeline.iter().flat_map(|it| &it.inputs).filter(|it| !names.contains(it.as_str()))
-        {
+        for name in inputs.iter().filter(|it| !names.contains(it.as_str())) {
             match Origin::named(name, schema, query) {
-                Some(origin) => columns.push(Column { name: name.clone(), origin }),
-                None if self.has_all_fields && schema.key_type == KeyType::Hash => {}
+                Some(origin) => add(name, origin, self.has_all_fields),
+                None if has_whole_hashes => add(name, stored(name)?, true),
                 None => return Err(unknown_property(name)),
             }
         }

@@ -1,25 +1,33 @@
 //! Answers a question at a node, on a thread that is no worker.
 //!
-//! The index only proposes keys, the most promising first. Each is then read from the store and matched again, and its
-//! row is made from that one copy. A key that changes during the scan is therefore returned as it is then, or not at all.
+//! The postings propose entries, whose records are matched and ranked. A key is read from the store only where its
+//! record tells too little, and for the content of a row. It is then matched again, so a key that changes during the
+//! query is returned as it is then, or not at all.
 
-use super::allowance::Allowance;
-use super::answer::{Answer, Failure, Row, Wanted};
+use super::aggregate::{Groups, Share};
+use super::allowance::{Allowance, TOO_LARGE};
+use super::answer::{Answer, Failure, Key, Row, Wanted};
 use super::column::{Match, Origin};
-use super::index::Index;
+use super::index::{Index, Status};
 use super::matching::Corpus;
+use super::postings::Selector;
 use super::query::{Filter, Query};
 use super::record::Record;
 use super::request::Request;
+use super::rows::{FirstRows, Place};
 use super::schema::FieldKind;
-use super::source::Source;
-use super::table::{BLOCK_LEN, Block, Entry, ones};
-use super::value::{Named, SortKey, Value};
+use super::table::{Candidates, Entry, Table, ones};
+use super::value::{SortKey, Value};
 use crate::resp::{Args, Error};
 use crate::slot::{SLOTS, SlotSet, slot_of};
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
-use std::sync::Arc;
+
+/// A node that cannot tell which of its rows are returned sends the content of its first ones, up to this size. That
+/// saves most queries a second round trip.
+const EAGER_BYTES_MAX: usize = 128 << 10;
+/// KNN sorts the bounds of so many entries at a time, beside twice its K.
+const BOUNDS_AT_ONCE: usize = 4096;
+/// So many matches of a node count as used if they only go into groups.
+const USED_MAX: usize = 1000;
 
 /// The keys that a question is about.
 pub(crate) struct Scope<'a> {
@@ -40,64 +48,132 @@ pub(crate) fn answer(
     args: Args<'_>,
     allowance: Allowance,
 ) -> Result<Answer, Error> {
-    let snapshot = index.snapshot(scope.now, allowance.deadline)?;
-    let mut answer = Answer {
-        slots: scope.slots.runs(),
-        rules: scope.rules,
-        built: snapshot.status.built,
-        lacks_memory: snapshot.status.lacks_memory,
-        index_bytes: snapshot.status.bytes,
-        ..Answer::default()
-    };
-    let view = View { blocks: &snapshot.blocks, scope, has_all_slots: scope.slots.len() == SLOTS };
-    match wanted {
-        Wanted::Info => view.count(&mut answer),
-        Wanted::Corpus | Wanted::Rows(_) if answer.check_built().is_err() => {}
-        Wanted::Corpus => {
-            answer.corpus = view.corpus(&Request::parse(args, index.schema())?.query, allowance)?
-        }
-        Wanted::Rows(_) | Wanted::RowsSoFar => {
-            let mut corpus = if let Wanted::Rows(corpus) = wanted { corpus } else { None };
-            let request = &Request::parse(args, index.schema())?;
-            if corpus.is_none() && request.needs_corpus() {
-                corpus = Some(view.corpus(&request.query, allowance)?);
-            }
-            let wanted = request.query.nearest.unwrap_or(if request.page.is_empty() {
-                0
-            } else {
-                request.page.end
-            });
-            let mut scan =
-                Scan { index, view, request, corpus, allowance, wanted, best: BTreeMap::new() };
-            answer.matches = scan.run()?;
-            answer.rows = scan.best.into_values().collect();
-        }
+    let view = View { index, scope, has_all_slots: scope.slots.len() == SLOTS };
+    if let Wanted::Info = wanted {
+        return view.describe(&allowance);
     }
-    Ok(answer)
+    let mut request = Request::parse(args, index.schema())?;
+    let (mut corpus, is_staged) = match wanted {
+        Wanted::Content { corpus, keys } => {
+            return Reader { view, request: &request, corpus, allowance }.content_of(keys);
+        }
+        Wanted::Ranks(ref corpus) => (corpus.clone(), true),
+        Wanted::Rows(ref corpus) => (corpus.clone(), false),
+        _ => (None, false),
+    };
+    let needs_corpus = corpus.is_none() && request.needs_corpus();
+    let Snapshot { status, candidates, counts } =
+        index.with_table(scope.now, allowance.deadline, |table, status| {
+            request.query.adapt(table);
+            let mut selector = Selector::new(&table.postings, &request.query, table.len());
+            let candidates = match wanted {
+                Wanted::Corpus => Vec::new(),
+                _ => table.candidates(selector.candidates().as_deref()),
+            };
+            let counts = needs_corpus.then(|| Counts::of(table, &request.query, &mut selector));
+            Snapshot { status, candidates, counts }
+        })?;
+    let mut answer = view.empty_answer(status);
+    if answer.check_built().is_err() && !matches!(wanted, Wanted::RowsSoFar) {
+        return Ok(answer);
+    }
+    if let Some(counts) = counts {
+        answer.corpus = counts.complete(&request.query, &allowance)?;
+        corpus = Some(answer.corpus.clone());
+    }
+    if let Wanted::Corpus = wanted {
+        return Ok(answer);
+    }
+    let mut scan = Scan::new(Reader { view, request: &request, corpus, allowance }, is_staged);
+    match request.query.nearest {
+        Some(_) => scan.find_nearest(&candidates)?,
+        None => scan.find_all(&candidates)?,
+    }
+    drop(candidates);
+    scan.finish(is_staged, &mut answer).map(|()| answer)
 }
 
-/// The entries of an index that are within a scope.
+/// What a query takes from the table while that is locked.
+struct Snapshot {
+    status: Status,
+    candidates: Vec<Candidates>,
+    counts: Option<Counts>,
+}
+
+/// A corpus, as far as the table knows it without a scan. As in Redis, it also counts keys that the user may not read.
+struct Counts {
+    corpus: Corpus,
+    /// The words that postings cannot find, and all entries if there are such words.
+    unknown: Vec<usize>,
+    all: Vec<Candidates>,
+}
+
+impl Counts {
+    fn of(table: &Table, query: &Query, selector: &mut Selector<'_>) -> Self {
+        let counts = Vec::from_iter((0..query.words.len()).map(|it| selector.entries_with(it)));
+        let unknown = Vec::from_iter((0..counts.len()).filter(|it| counts[*it].is_none()));
+        let keys = (table.len() - table.failures) as u64;
+        let keys_with = counts.iter().map(|it| keys.min(it.unwrap_or(0) as u64)).collect();
+        let all = if unknown.is_empty() { Vec::new() } else { table.candidates(None) };
+        Counts { corpus: Corpus { keys, length: table.length, keys_with }, unknown, all }
+    }
+
+    fn complete(mut self, query: &Query, allowance: &Allowance) -> Result<Corpus, Error> {
+        for Candidates { block, .. } in &self.all {
+            for &word in &self.unknown {
+                allowance.check_time()?;
+                let records = block.entries.iter().flat_map(|it| &it.record);
+                let found = records.filter_map(|it| query.score(&Filter::Word(word), it, None));
+                self.corpus.keys_with[word] += found.count() as u64;
+            }
+        }
+        Ok(self.corpus)
+    }
+}
+
+/// The keys of an index that are within a scope.
 #[derive(Clone, Copy)]
 struct View<'a> {
-    blocks: &'a [Arc<Block>],
+    index: &'a Index,
     scope: &'a Scope<'a>,
     has_all_slots: bool,
 }
 
-impl<'a> View<'a> {
+impl View<'_> {
+    fn owns(self, key: &[u8]) -> bool {
+        self.has_all_slots || self.scope.slots.has(slot_of(key))
+    }
+
     fn shows(self, entry: &Entry) -> bool {
         entry.expires_at > self.scope.now
-            && (self.has_all_slots || self.scope.slots.has(slot_of(&entry.key)))
+            && self.owns(&entry.key)
             && (self.scope.may_read)(&entry.key)
     }
 
-    fn record(self, entry: &'a Entry) -> Option<&'a Record> {
+    fn record(self, entry: &Entry) -> Option<&Record> {
         entry.record.as_ref().ok().filter(|_| self.shows(entry))
     }
 
-    fn count(self, answer: &mut Answer) {
-        for entry in self.blocks.iter().flat_map(|block| &block.entries).filter(|it| self.shows(it))
-        {
+    fn empty_answer(self, status: Status) -> Answer {
+        Answer {
+            slots: self.scope.slots.runs(),
+            rules: self.scope.rules,
+            built: status.built,
+            lacks_memory: status.lacks_memory,
+            index_bytes: status.bytes,
+            ..Answer::default()
+        }
+    }
+
+    /// Returns the numbers of FT.INFO.
+    fn describe(self, allowance: &Allowance) -> Result<Answer, Error> {
+        let mut all = Vec::new();
+        let mut answer =
+            self.index.with_table(self.scope.now, allowance.deadline, |table, status| {
+                all = table.candidates(None);
+                self.empty_answer(status)
+            })?;
+        for entry in all.iter().flat_map(|it| &it.block.entries).filter(|it| self.shows(it)) {
             match &entry.record {
                 Ok(_) => answer.matches += 1,
                 Err(reason) => {
@@ -107,228 +183,243 @@ impl<'a> View<'a> {
                 }
             }
         }
-    }
-
-    fn corpus(self, query: &Query, allowance: Allowance) -> Result<Corpus, Error> {
-        let mut corpus = Corpus { keys_with: vec![0; query.words.len()], ..Corpus::default() };
-        for block in self.blocks {
-            let records: Vec<_> = block.entries.iter().map(|entry| self.record(entry)).collect();
-            for record in records.iter().flatten() {
-                corpus.keys += 1;
-                corpus.length += record.length;
-            }
-            for (word, keys) in (0..).map(Filter::Word).zip(&mut corpus.keys_with) {
-                allowance.check_time()?;
-                let candidates = ones(query.candidates(&word, block, block.all()))
-                    .filter_map(|row| records[row]);
-                *keys +=
-                    candidates.filter_map(|record| query.score(&word, record, None)).count() as u64;
-            }
-        }
-        Ok(corpus)
+        Ok(answer)
     }
 }
 
-/// The place of a key among the results. Keys of equal rank go by their names, so that pages fit together.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Ranked<'a> {
-    rank: SortKey,
-    key: &'a [u8],
-}
-
-/// An entry with the lower bound of its distance.
-#[derive(Clone, Copy)]
-struct Bounded {
-    bound: f64,
-    position: usize,
-}
-
-struct Scan<'a> {
-    index: &'a Index,
+/// Reads keys from the store, and makes their rows.
+struct Reader<'a> {
     view: View<'a>,
     request: &'a Request,
     corpus: Option<Corpus>,
     allowance: Allowance,
-    /// The number of rows that `best` keeps.
-    wanted: usize,
-    best: BTreeMap<Ranked<'a>, Row>,
 }
 
-impl<'a> Scan<'a> {
-    /// Finds the best rows. Returns the number of matches.
-    fn run(&mut self) -> Result<u64, Error> {
-        let query = &self.request.query;
-        if query.nearest.is_some() {
-            return self.find_nearest().map(|()| self.best.len() as u64);
-        }
-        let (mut matches, mut ranked) = (0, Vec::new());
-        for block in self.view.blocks {
-            self.allowance.check_time()?;
-            for entry in ones(query.candidates(&query.filter, block, block.all()))
-                .map(|row| &*block.entries[row])
-            {
-                let Some(record) = self.view.record(entry) else { continue };
-                if !query.words.is_empty() {
-                    // Each text may have many megabytes.
-                    self.allowance.check_time()?;
-                }
-                if query.has_vector_range() {
-                    matches += u64::from(self.consider(&entry.key)?);
-                } else if let Some(score) = self.score(record) {
-                    matches += 1;
-                    match self.rank_of_record(record, score) {
-                        _ if self.wanted == 0 => {}
-                        Some(rank) => ranked.push(Reverse(Ranked { rank, key: &entry.key })),
-                        None => matches -= u64::from(!self.consider(&entry.key)?),
-                    }
-                }
-            }
-        }
-        let mut ranked = BinaryHeap::from(ranked);
-        while let Some(Reverse(next)) = ranked.pop().filter(|it| self.is_among_best(&it.0)) {
-            matches -= u64::from(!self.consider(next.key)?);
-        }
-        Ok(matches)
-    }
-
-    /// Reads keys in the order of their bounds, until no further one can be nearer than those that were found.
-    fn find_nearest(&mut self) -> Result<(), Error> {
-        let (query, blocks) = (&self.request.query, self.view.blocks);
-        let Some(clause) = query.vectors.last() else { return Ok(()) };
-        let mut left = Vec::with_capacity(blocks.len() * BLOCK_LEN);
-        for (block, first) in blocks.iter().zip((0..).step_by(BLOCK_LEN)) {
-            self.allowance.check_time()?;
-            let mask = query.candidates(&query.filter, block, block.all());
-            block.bound(clause.field, &clause.vector, mask, |row, bound| {
-                left.push(Bounded { bound, position: first + row })
-            });
-        }
-        // Mostly the first few suffice, so they are sorted in batches that grow.
-        let (mut left, mut batch_len) = (&mut left[..], 2 * self.wanted + 256);
-        let by_bound = |a: &Bounded, b: &Bounded| a.bound.total_cmp(&b.bound);
-        while !left.is_empty() {
-            if batch_len < left.len() {
-                left.select_nth_unstable_by(batch_len, by_bound);
-            }
-            let (batch, rest) = left.split_at_mut(batch_len.min(left.len()));
-            batch.sort_unstable_by(by_bound);
-            for &Bounded { bound, position } in &*batch {
-                if !self.is_among_best(&Ranked {
-                    rank: SortKey::ascending(Value::Number(bound)),
-                    key: &[],
-                }) {
-                    return Ok(());
-                }
-                self.allowance.check_time()?;
-                let entry = &blocks[position / BLOCK_LEN].entries[position % BLOCK_LEN];
-                if self
-                    .view
-                    .record(entry)
-                    .is_some_and(|it| query.has_vector_range() || self.score(it).is_some())
-                {
-                    self.consider(&entry.key)?;
-                }
-            }
-            (left, batch_len) = (rest, 8 * batch_len);
-        }
-        Ok(())
-    }
-
+impl Reader<'_> {
     fn score(&self, record: &Record) -> Option<f64> {
         let query = &self.request.query;
-        query
-            .score(&query.filter, record, self.corpus.as_ref())
-            .map(|it| it * self.index.schema().score)
+        let score = query.score(&query.filter, record, self.corpus.as_ref())?;
+        Some(score * self.view.index.schema().score)
     }
 
-    /// Returns the rank of a match if its record tells it. The original text of words and tags is only in the store.
-    fn rank_of_record(&self, record: &Record, score: f64) -> Option<SortKey> {
-        let number = match self.request.order.by {
-            Origin::Score => Some(score),
-            Origin::Field(field)
-                if self.index.schema().fields[field].kind == FieldKind::Numeric =>
-            {
-                record.fields[field].numbers().first().copied()
-            }
-            _ => return None,
-        };
-        Some(SortKey {
-            value: number.map_or(Value::Null, Value::Number),
-            is_descending: self.request.order.is_descending,
-        })
-    }
-
-    fn is_among_best(&self, ranked: &Ranked<'_>) -> bool {
-        self.best.len() < self.wanted
-            || self.best.last_key_value().is_some_and(|(worst, _)| ranked < worst)
-    }
-
-    /// Reads a key from the store, and keeps its row if that is among the best. Returns whether the key matches.
-    fn consider(&mut self, key: &'a [u8]) -> Result<bool, Error> {
+    /// Returns the row of a key as it is now, if the key matches.
+    fn row(&self, key: &[u8], with_content: bool) -> Result<Option<Row>, Error> {
         self.allowance.check_time()?;
-        let (index, query, now) = (self.index, &self.request.query, self.view.scope.now);
-        let kept = index.read(key, now, |source, expires_at| {
-            let record = &Record::read(index.schema(), source, !query.words.is_empty()).ok()?;
-            let score = self.score(record).filter(|_| expires_at > now)?;
+        let (request, View { index, scope, .. }) = (self.request, self.view);
+        let (query, schema) = (&request.query, index.schema());
+        let row = index.read(key, scope.now, |source, expires_at| {
+            let record = &Record::read(schema, source, !query.words.is_empty()).ok()?;
+            let score = self.score(record).filter(|_| expires_at > scope.now)?;
             let distance = match query.nearest {
                 Some(_) => Some(query.distance(query.vectors.len() - 1, record)?),
                 None => None,
             };
-            Some(self.keep(
-                key,
-                distance,
-                &Match { schema: index.schema(), query, key, source, record, score },
-            ))
+            let found = Match { schema, query, key, source, record, score };
+            Some(found.row(request, distance, with_content, self.allowance.bytes))
         });
-        Ok(kept.flatten().transpose()?.is_some())
+        row.flatten().transpose()
     }
 
-    fn keep(
-        &mut self,
-        key: &'a [u8],
-        distance: Option<f64>,
-        found: &Match<'_>,
-    ) -> Result<(), Error> {
-        let order = &self.request.order;
-        let order = SortKey { value: found.sorted(&order.by)?, is_descending: order.is_descending };
-        let rank =
-            distance.map_or_else(|| order.clone(), |it| SortKey::ascending(Value::Number(it)));
-        let ranked = Ranked { rank: rank.clone(), key };
-        if !self.is_among_best(&ranked) {
-            return Ok(());
+    /// Returns the row of a match if its record suffices. The original text of words and tags is only in the store.
+    fn row_of_record(&self, record: &Record, score: f64) -> Option<Row> {
+        let (request, schema) = (self.request, self.view.index.schema());
+        let number = match request.order.by {
+            _ if request.columns.iter().any(|it| it.is_input) => return None,
+            Origin::Score => Some(score),
+            Origin::Field(field) if schema.fields[field].kind == FieldKind::Numeric => {
+                record.fields[field].numbers().first().copied()
+            }
+            _ => return None,
+        };
+        let value = number.map_or(Value::Null, Value::Number);
+        let order = SortKey { value, is_descending: request.order.is_descending };
+        let lacks_content = request.defers_content();
+        Some(Row { rank: order.clone(), order, score, lacks_content, ..Row::default() })
+    }
+
+    /// Returns the row of a key with its content, and counts its memory, of which `counted` bytes are counted already.
+    fn whole_row(&mut self, key: &[u8], counted: usize) -> Result<Option<Row>, Error> {
+        let Some(row) = self.row(key, true)? else { return Ok(None) };
+        self.allowance.spend(row.bytes().saturating_sub(counted)).map(|()| Some(row))
+    }
+
+    /// Returns the whole rows of those keys that belong to this node, as far as the allowance goes.
+    fn content_of(mut self, keys: Vec<Key>) -> Result<Answer, Error> {
+        let view = self.view;
+        let mut answer = view.empty_answer(Status { built: 1.0, ..Status::default() });
+        for key in keys.into_iter().filter(|key| view.owns(key)) {
+            let row = if (view.scope.may_read)(&key) { self.whole_row(&key, 0) } else { Ok(None) };
+            match row {
+                Ok(Some(row)) => answer.rows.push(row),
+                Ok(None) => answer.gone.push(key),
+                Err(error) if error == TOO_LARGE => return Ok(Answer { is_cut: true, ..answer }),
+                Err(error) => return Err(error),
+            }
         }
-        if self.best.len() == self.wanted {
-            self.allowance.bytes += self.best.pop_last().map_or(0, |(_, worst)| worst.bytes());
+        Ok(answer)
+    }
+}
+
+/// An entry with the lower bound of its distance.
+struct Bounded<'a> {
+    bound: f64,
+    entry: &'a Entry,
+}
+
+struct Scan<'a> {
+    reader: Reader<'a>,
+    /// The steps of FT.AGGREGATE that this node takes over.
+    share: Option<Share<'a>>,
+    groups: Option<Groups<'a>>,
+    first: FirstRows,
+    matches: u64,
+    used: Vec<Key>,
+}
+
+impl<'a> Scan<'a> {
+    fn new(reader: Reader<'a>, is_staged: bool) -> Self {
+        let request = reader.request;
+        let share = request.share().filter(|_| is_staged);
+        let wanted = match (request.query.nearest, &share) {
+            (Some(nearest), _) => nearest,
+            (_, Some(share)) => share.rows_max(),
+            _ if request.page.is_empty() => 0,
+            _ => request.page.end,
+        };
+        let (groups, first) = (share.as_ref().and_then(Share::groups), FirstRows::new(wanted));
+        Scan { reader, share, groups, first, matches: 0, used: Vec::new() }
+    }
+
+    fn find_all(&mut self, candidates: &[Candidates]) -> Result<(), Error> {
+        let query = &self.reader.request.query;
+        let only_counts = self.first.wanted() == 0 && self.share.is_none();
+        for Candidates { block, mask } in candidates {
+            self.reader.allowance.check_time()?;
+            for entry in
+                ones(query.within_reach(&query.filter, block, *mask)).map(|it| &block.entries[it])
+            {
+                let Some(record) = self.reader.view.record(entry) else { continue };
+                if query.has_vector_range() {
+                    self.read(&entry.key)?;
+                    continue;
+                }
+                if !query.words.is_empty() {
+                    // Each text may have many megabytes.
+                    self.reader.allowance.check_time()?;
+                }
+                let Some(score) = self.reader.score(record) else { continue };
+                match self.reader.row_of_record(record, score) {
+                    _ if only_counts => self.matches += 1,
+                    Some(row) => self.take(&entry.key, row)?,
+                    None => self.read(&entry.key)?,
+                }
+            }
         }
-        let mut row =
-            Row { key: key.to_vec(), rank, order, score: found.score, fields: Vec::new() };
-        self.allowance.spend(row.bytes())?;
-        row.fields = self.fields(found)?;
-        self.best.insert(ranked, row);
         Ok(())
     }
 
-    fn fields(&mut self, found: &Match<'_>) -> Result<Vec<Named>, Error> {
-        let (request, mut fields) = (self.request, Vec::new());
-        let mut add =
-            |field: Named| self.allowance.spend(field.bytes()).map(|()| fields.push(field));
-        for column in &request.columns {
-            let is_input =
-                request.pipeline.as_ref().is_some_and(|it| it.inputs.contains(&column.name));
-            let value = match is_input {
-                true => found.typed(&column.origin),
-                false => found.returned(&column.origin, request.has_all_matches),
-            };
-            value?.map_or(Ok(()), |value| add(Named::new(&column.name, value)))?;
-        }
-        if let (true, Source::Hash { hash, now }) = (request.has_whole_hashes, found.source) {
-            for entry in hash
-                .iter(now)
-                .filter(|entry| request.columns.iter().all(|it| it.name.as_bytes() != entry.field))
-            {
-                add(Named::new(entry.field, Value::Text(entry.value.to_vec())))?;
+    /// Reads only the keys whose bounds could beat the nearest ones so far.
+    fn find_nearest(&mut self, candidates: &[Candidates]) -> Result<(), Error> {
+        let query = &self.reader.request.query;
+        let Some(clause) = query.vectors.last() else { return Ok(()) };
+        let (mut batch, batch_len) = (Vec::new(), BOUNDS_AT_ONCE + 2 * self.first.wanted());
+        // No bound above this can matter any more.
+        let mut reach = f64::INFINITY;
+        for Candidates { block, mask } in candidates {
+            self.reader.allowance.check_time()?;
+            let mask = query.within_reach(&query.filter, block, *mask);
+            block.bound(clause.field, &clause.vector, mask, |row, bound| {
+                batch.extend(
+                    (bound <= reach).then(|| Bounded { bound, entry: &block.entries[row] }),
+                );
+            });
+            if batch.len() >= batch_len {
+                reach = reach.min(self.read_nearest(&mut batch)?);
             }
         }
-        Ok(fields)
+        self.read_nearest(&mut batch).map(drop)
+    }
+
+    /// Empties a batch, in the order of its bounds. Returns the first bound that was too far.
+    fn read_nearest(&mut self, batch: &mut Vec<Bounded<'_>>) -> Result<f64, Error> {
+        batch.sort_unstable_by(|a, b| a.bound.total_cmp(&b.bound));
+        for Bounded { bound, entry } in batch.drain(..) {
+            let rank = &SortKey::ascending(Value::Number(bound));
+            if !self.first.would_keep(&Place { sorted: &[], rank, key: &[] }) {
+                return Ok(bound);
+            }
+            self.reader.allowance.check_time()?;
+            let has_range = self.reader.request.query.has_vector_range();
+            let record = self.reader.view.record(entry);
+            if record.is_some_and(|it| has_range || self.reader.score(it).is_some()) {
+                self.read(&entry.key)?;
+            }
+        }
+        Ok(f64::INFINITY)
+    }
+
+    fn read(&mut self, key: &[u8]) -> Result<(), Error> {
+        self.reader.row(key, false)?.map_or(Ok(()), |row| self.take(key, row))
+    }
+
+    /// Counts a match, and keeps its row if that is among the first. The row may lack its key.
+    fn take(&mut self, key: &[u8], row: Row) -> Result<(), Error> {
+        let mut sorted = Vec::new();
+        if let Some(share) = &self.share {
+            let Some(fields) = share.prepare(&row.fields, &self.reader.allowance)? else {
+                return Ok(());
+            };
+            if let Some(groups) = &mut self.groups {
+                groups.add_row(&fields, &mut self.reader.allowance)?;
+                if self.reader.request.query.has_vector_range() && self.used.len() < USED_MAX {
+                    self.reader.allowance.spend(key.len())?;
+                    self.used.push(key.to_vec().into());
+                }
+            }
+            sorted = share.sort_keys(&fields);
+        }
+        self.matches += 1;
+        if !self.first.would_keep(&Place { sorted: &sorted, rank: &row.rank, key }) {
+            return Ok(());
+        }
+        self.first.offer(sorted, Row { key: key.to_vec(), ..row }, &mut self.reader.allowance)
+    }
+
+    /// Adds content to the rows, and puts all into the answer. Unless it `is_staged`, each row must have its content.
+    fn finish(self, is_staged: bool, answer: &mut Answer) -> Result<(), Error> {
+        let Scan { mut reader, groups, first, matches, used, .. } = self;
+        let (request, mut rows) = (reader.request, first.into_rows());
+        answer.matches = if request.query.nearest.is_some() { rows.len() as u64 } else { matches };
+        if let Some(groups) = groups {
+            (answer.groups, answer.used) = (Some(groups.into_groups().collect()), used);
+        }
+        if is_staged && reader.view.has_all_slots && request.pipeline.is_none() {
+            request.arrange(&mut rows);
+            rows.truncate(request.page.end);
+            answer.skipped = request.page.start.min(rows.len());
+            reader.allowance.bytes +=
+                rows.drain(..answer.skipped).map(|it| it.bytes()).sum::<usize>();
+        } else if is_staged {
+            reader.allowance.bytes = reader.allowance.bytes.min(EAGER_BYTES_MAX);
+        }
+        let mut is_cut = false;
+        for row in rows {
+            if !row.lacks_content || is_cut {
+                answer.rows.push(row);
+                continue;
+            }
+            match reader.whole_row(&row.key, row.bytes()) {
+                // The coordinator could misplace a row whose rank has changed since the others were left out.
+                Ok(Some(whole)) if !is_staged || whole.ranks_like(&row) => answer.rows.push(whole),
+                Ok(None) if !is_staged => answer.matches -= 1,
+                Ok(_) => answer.rows.push(row),
+                Err(error) if error == TOO_LARGE && is_staged => {
+                    is_cut = true;
+                    answer.rows.push(row);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 }

@@ -19,6 +19,17 @@ pub(crate) struct Schema {
     pub(super) score: f64,
     pub(super) stop_words: StopWords,
     pub(super) fields: Vec<Field>,
+    /// The definition is valid only with [`OptionOrder::Redis`].
+    pub(crate) has_fields_like_options: bool,
+}
+
+/// Where the options of a field may stand, and so whether a word is an option or the name of the next field.
+#[derive(Clone, Copy, PartialEq)]
+enum OptionOrder {
+    /// Each option may stand anywhere, after any type. Stored definitions rely on that.
+    Any,
+    /// First the options of the field's type, and then SORTABLE, UNF and NOINDEX.
+    Redis,
 }
 
 pub(super) struct Field {
@@ -72,6 +83,11 @@ pub(super) const FLAGS: [(&str, Flag); 8] = [
 impl Schema {
     /// Parses the arguments after the name of the index.
     pub(crate) fn parse(arguments: &[String]) -> Result<Self, Error> {
+        Self::parse_in(arguments, OptionOrder::Any)
+            .or_else(|error| Self::parse_in(arguments, OptionOrder::Redis).or(Err(error)))
+    }
+
+    fn parse_in(arguments: &[String], order: OptionOrder) -> Result<Self, Error> {
         let arguments: Vec<_> = arguments.iter().map(String::as_bytes).collect();
         let words = &mut Words(&arguments);
         let mut schema = Schema {
@@ -80,6 +96,7 @@ impl Schema {
             score: 1.0,
             stop_words: default_stop_words(),
             fields: Vec::new(),
+            has_fields_like_options: order == OptionOrder::Redis,
         };
         while let Some(option) = words.keyword().filter(|it| it != "SCHEMA") {
             match option.as_str() {
@@ -107,7 +124,7 @@ impl Schema {
             schema.prefixes.push(Vec::new());
         }
         while !words.is_empty() && schema.fields.len() < FIELDS_MAX {
-            let field = Field::parse(words, schema.key_type)?;
+            let field = Field::parse(words, schema.key_type, order)?;
             if schema.position(field.name.as_bytes()).is_some() {
                 return Err(invalid(format_args!(
                     "Duplicate field in schema - {}",
@@ -143,7 +160,7 @@ impl Field {
         self.flags.contains(&flag)
     }
 
-    fn parse(words: &mut Words<'_>, key_type: KeyType) -> Result<Self, Error> {
+    fn parse(words: &mut Words<'_>, key_type: KeyType, order: OptionOrder) -> Result<Self, Error> {
         let identifier = Identifier::new(words.text("SCHEMA")?, key_type)?;
         let name = if words.take("AS") { words.text("AS")? } else { &identifier.text }.to_owned();
         let mut kind = match words.keyword().as_deref() {
@@ -172,20 +189,31 @@ impl Field {
         };
         let mut flags = Vec::new();
         loop {
+            let is_late = flags.iter().any(|it| matches!(it, Flag::Sortable | Flag::NoIndex));
+            let takes_own = order == OptionOrder::Any || !is_late;
+            let is_allowed = |flag: Flag, kind: FieldKind| match flag {
+                _ if order == OptionOrder::Any => true,
+                Flag::Sortable | Flag::NoIndex => true,
+                Flag::Unnormalized => flags.last() == Some(&Flag::Sortable),
+                _ => takes_own && kind.has_option(flag),
+            };
             match &mut kind {
-                FieldKind::Text { weight } if words.take("WEIGHT") => {
+                FieldKind::Text { weight } if takes_own && words.take("WEIGHT") => {
                     *weight = words.weight("WEIGHT")?
                 }
-                FieldKind::Text { .. } if words.take("PHONETIC") => {
+                FieldKind::Text { .. } if takes_own && words.take("PHONETIC") => {
                     return Err(unsupported("PHONETIC"));
                 }
-                FieldKind::Tag { separator } if words.take("SEPARATOR") => {
+                FieldKind::Tag { separator } if takes_own && words.take("SEPARATOR") => {
                     match words.bytes("SEPARATOR")? {
                         [byte] => *separator = Some(*byte),
                         _ => return Err(invalid("Tag separator must be a single character")),
                     }
                 }
-                _ => match FLAGS.iter().find(|(name, _)| words.take(name)) {
+                _ => match FLAGS
+                    .iter()
+                    .find(|(name, flag)| is_allowed(*flag, kind) && words.take(name))
+                {
                     Some((_, flag)) => flags.push(*flag),
                     None => return Ok(Field { identifier, name, kind, flags }),
                 },
@@ -195,6 +223,15 @@ impl Field {
 }
 
 impl FieldKind {
+    fn has_option(self, flag: Flag) -> bool {
+        match flag {
+            Flag::NoStem => matches!(self, FieldKind::Text { .. }),
+            Flag::CaseSensitive => matches!(self, FieldKind::Tag { .. }),
+            Flag::IndexMissing => true,
+            _ => matches!(self, FieldKind::Text { .. } | FieldKind::Tag { .. }),
+        }
+    }
+
     pub(super) fn name(self) -> &'static str {
         match self {
             FieldKind::Text { .. } => "TEXT",

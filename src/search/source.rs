@@ -2,7 +2,7 @@
 
 use super::words::{invalid, shown};
 use crate::collections::{Collection, Kind, hash::HashRef};
-use crate::extensions::json::{self, Json, JsonType, Path, Work};
+use crate::extensions::json::{self, Json, Path, Work};
 use crate::resp::Error;
 use crate::store::{ValueRef, ValueType};
 
@@ -86,14 +86,5 @@ impl<'a> Source<'a> {
             ValueRef::Extension(value) => Json::of(value).map(Source::Json),
             _ => None,
         }
-    }
-}
-
-/// Returns a JSON value as replies have it, or `None` for null.
-pub(super) fn json_in_reply(value: Json<'_>) -> Option<Vec<u8>> {
-    match value.json_type() {
-        JsonType::Null => None,
-        JsonType::Boolean => Some(vec![b'0' + u8::from(value.is_true())]),
-        _ => Some(value.string().unwrap_or_else(|| value.text()).into_owned()),
     }
 }

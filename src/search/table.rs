@@ -1,56 +1,25 @@
 //! The records of an index, in blocks of 64 that queries scan.
 //!
-//! The blocks have no holes: the last entry takes the place of one that is removed, so memory follows the number of
-//! keys. A query shares the blocks as they are at its start, and a change copies a block that is shared.
-//!
-//! Each entry has a signature: a small Bloom filter of its tags, and of the beginnings of its words. A block stores the
-//! signatures bit-sliced, as one `u64` for each bit, so three reads tell which of its 64 entries may have a term.
+//! A query shares the blocks as they are at its start, and a change copies a block that is shared. The blocks have no
+//! holes then, so memory follows the number of keys: a new entry takes the place of a removed one, or else the last
+//! entry does.
 
 use super::positions::{POSITION_BYTES, Position, Positions};
+use super::postings::Postings;
 use super::record::{Indexed, Record};
-use super::schema::{FieldKind, Schema};
-use super::text::{self, Beginning};
-use super::vector::{Code, QueryVector, Scaling};
+use super::schema::Schema;
+use super::vector::{Centering, Code, QueryVector, Scaling};
 use crate::collections::{Cursor, Relocate};
 use crate::store::allocated;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use twox_hash::XxHash3_64;
 
 pub(super) const BLOCK_LEN: usize = 64;
-/// Tags have bits of their own, as a long text sets all bits of the words.
-const TAG_BITS: usize = 128;
-const WORD_BITS: usize = 368;
-/// Words are known by so many first bytes, so that prefixes and stems can use the signature too.
-const WORD_START_BYTES: usize = 4;
 /// The reference counts of an `Arc`.
 const COUNTS_BYTES: usize = 16;
 /// An entry's share of a block without vectors.
 const ROW_BYTES: usize = size_of::<usize>() + size_of::<Block>() / BLOCK_LEN;
-
-/// The bits of a signature that a term sets.
-#[derive(Clone, Copy)]
-pub(crate) struct Bits([u16; 3]);
-
-impl Bits {
-    /// Returns `None` if too little of the term is known.
-    pub(super) fn of(
-        schema: &Schema,
-        field: usize,
-        Beginning { text, is_whole }: Beginning<'_>,
-    ) -> Option<Self> {
-        let whole = is_whole.then_some(text);
-        let (known, range) = match schema.fields[field].kind {
-            FieldKind::Tag { .. } => (whole?, 0..TAG_BITS),
-            _ => (text.get(..WORD_START_BYTES).or(whole)?, TAG_BITS..TAG_BITS + WORD_BITS),
-        };
-        let hash = XxHash3_64::oneshot_with_seed(field as u64, known);
-        Some(Bits(
-            [0, 20, 40].map(|shift| (range.start + (hash >> shift) as usize % range.len()) as u16),
-        ))
-    }
-}
 
 /// Returns the positions of the bits that are set.
 pub(super) fn ones(mut mask: u64) -> impl Iterator<Item = usize> {
@@ -99,25 +68,19 @@ impl Column {
 /// An entry outside of a block, with the codes of its vectors by field.
 struct Loose {
     entry: Arc<Entry>,
-    signature: Vec<u16>,
     codes: Vec<(usize, Code<i8>)>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Block {
     pub(super) entries: Vec<Arc<Entry>>,
     columns: Vec<Column>,
-    slices: [u64; TAG_BITS + WORD_BITS],
 }
 
 impl Block {
     /// Returns the mask of all entries. No block of a table is empty.
     pub(super) fn all(&self) -> u64 {
         u64::MAX >> (BLOCK_LEN - self.entries.len())
-    }
-
-    pub(super) fn may_have(&self, bits: Bits) -> u64 {
-        bits.0.iter().fold(u64::MAX, |mask, &bit| mask & self.slices[usize::from(bit)])
     }
 
     /// Passes the row, and the lower bound of the distance, of each entry in a mask that has a vector.
@@ -134,6 +97,12 @@ impl Block {
         }
     }
 
+    /// Returns what an entry takes of this block.
+    fn bytes_of_row(&self, row: usize) -> usize {
+        let columns = self.columns.iter().filter(|it| it.present >> row & 1 == 1);
+        ROW_BYTES + columns.map(|it| it.dimensions + size_of::<Scaling>()).sum::<usize>()
+    }
+
     fn bytes(&self) -> usize {
         let of_column =
             |it: &Column| allocated(it.codes.len()) + allocated(size_of_val(&*it.scalings));
@@ -143,10 +112,8 @@ impl Block {
     }
 
     /// Replaces the entry of a row, or adds one after the last.
-    fn put(&mut self, row: usize, Loose { entry, signature, codes }: Loose) {
+    fn put(&mut self, row: usize, Loose { entry, codes }: Loose) {
         let bit = 1 << row;
-        self.slices.iter_mut().for_each(|slice| *slice &= !bit);
-        signature.into_iter().for_each(|it| self.slices[usize::from(it)] |= bit);
         self.columns.iter_mut().for_each(|column| column.present &= !bit);
         for (field, Code { elements, scaling }) in codes {
             let position =
@@ -175,11 +142,9 @@ impl Block {
         }
     }
 
-    /// Removes the last entry. Its bits stay, outside of [`Block::all`].
+    /// Removes the last entry. The codes of its vectors stay, outside of [`Block::all`].
     fn pop(&mut self) -> Option<Loose> {
         let (entry, row) = (self.entries.pop()?, self.entries.len());
-        let signature =
-            (0..).zip(&self.slices).filter(|(_, slice)| *slice >> row & 1 == 1).map(|(bit, _)| bit);
         let code = |it: &Column| Code {
             elements: it.codes[it.span(row)].to_vec(),
             scaling: it.scalings[row],
@@ -189,24 +154,35 @@ impl Block {
             .iter()
             .filter(|it| it.present >> row & 1 == 1)
             .map(|it| (it.field, code(it)));
-        Some(Loose { entry, signature: signature.collect(), codes: codes.collect() })
+        Some(Loose { entry, codes: codes.collect() })
     }
 }
 
-/// The blocks of a table at one moment.
-pub(super) type Blocks = Arc<Vec<Arc<Block>>>;
+/// Some entries of a block, as they were when a query began.
+pub(super) struct Candidates {
+    pub(super) block: Arc<Block>,
+    pub(super) mask: u64,
+}
 
 #[derive(Default)]
 pub(super) struct Table {
-    pub(super) blocks: Blocks,
+    blocks: Vec<Arc<Block>>,
     pub(super) positions: Arc<Mutex<Positions>>,
+    pub(super) postings: Postings,
+    /// By vector field.
+    pub(super) centerings: BTreeMap<usize, Centering>,
     len: usize,
+    /// The positions of removed entries that are still in their blocks, and what they take there.
+    holes: Vec<usize>,
+    hole_bytes: usize,
     /// The keys with an [`Entry::outdated_at`], by that time.
     by_outdating: BTreeSet<(u64, Arc<[u8]>)>,
     /// The memory of entries and blocks.
     bytes: usize,
     /// The number of entries without a record.
     pub(super) failures: usize,
+    /// The sum of [`Record::length`].
+    pub(super) length: f64,
 }
 
 impl Table {
@@ -216,7 +192,8 @@ impl Table {
 
     pub(super) fn bytes(&self) -> usize {
         // The set has elements of 24 bytes, and spare room.
-        self.bytes + self.len * POSITION_BYTES + self.by_outdating.len() * 40
+        let of_keys = self.len * POSITION_BYTES + self.by_outdating.len() * 40;
+        self.bytes - self.hole_bytes + self.postings.bytes() + of_keys
     }
 
     pub(super) fn clear(&mut self) {
@@ -229,67 +206,121 @@ impl Table {
         self.by_outdating.iter().take_while(move |(at, _)| *at <= now).map(|(_, key)| key.clone())
     }
 
+    /// Returns the entries at some ascending positions, or else all. The table must have no holes.
+    pub(super) fn candidates(&self, positions: Option<&[u32]>) -> Vec<Candidates> {
+        let Some(positions) = positions else {
+            let all = |block: &Arc<Block>| Candidates { block: block.clone(), mask: block.all() };
+            return self.blocks.iter().map(all).collect();
+        };
+        let block_of = |position: &u32| *position as usize / BLOCK_LEN;
+        let of_block = |positions: &[u32]| Candidates {
+            block: self.blocks[block_of(&positions[0])].clone(),
+            mask: positions.iter().fold(0, |mask, &it| mask | 1 << (it as usize % BLOCK_LEN)),
+        };
+        positions.chunk_by(|a, b| block_of(a) == block_of(b)).map(of_block).collect()
+    }
+
     /// Adds a key, or replaces its entry.
     pub(super) fn insert(&mut self, schema: &Schema, mut entry: Entry) {
-        let position = self.forget(&entry.key).unwrap_or(self.len());
-        let (mut signature, mut codes) = (Vec::new(), Vec::new());
+        let replaced = self.forget(&entry.key);
+        let position = replaced.or_else(|| self.take_hole()).unwrap_or(self.len);
+        let mut codes = Vec::new();
         for (field, content) in entry.record.iter_mut().flat_map(|it| &mut it.fields).enumerate() {
-            let terms = text::split(content.terms()).map(|text| Beginning { text, is_whole: true });
-            signature
-                .extend(terms.filter_map(|it| Bits::of(schema, field, it)).flat_map(|it| it.0));
             if let Some(vector) = content.vector() {
-                codes.push((field, Code::of(vector)));
+                codes.push((field, self.centerings.entry(field).or_default().code(vector)));
                 *content = Indexed::Vector(Box::default());
             }
         }
+        let old = replaced.map(|_| self.entry(position).clone());
+        let old = old.as_ref().and_then(|it| it.record.as_ref().ok());
+        let new = entry.record.as_ref().ok();
+        let posting_bytes = self.postings.replace(schema, old, new, position);
+        self.length += new.map_or(0.0, |it| it.length);
         self.bytes += entry.bytes();
         self.failures += usize::from(entry.record.is_err());
         if entry.outdated_at != u64::MAX {
             self.by_outdating.insert((entry.outdated_at, entry.key.clone()));
         }
-        let of_code = |code: &Code<i8>| code.elements.len() + size_of::<Scaling>();
-        let code_bytes: usize = codes.iter().map(|(_, code)| of_code(code)).sum();
-        let bytes = entry.bytes() + POSITION_BYTES + ROW_BYTES + code_bytes;
-        self.positions.lock().insert(&entry.key, Position::new(position, bytes));
         self.len += 1;
-        self.put(position, Loose { entry: Arc::new(entry), signature, codes });
+        let entry = Arc::new(entry);
+        self.put(position, Loose { entry: entry.clone(), codes });
+        let bytes = entry.bytes() + POSITION_BYTES + self.bytes_of_row(position) + posting_bytes;
+        self.positions.lock().insert(&entry.key, Position::new(position, bytes));
     }
 
-    pub(super) fn remove(&mut self, key: &Arc<[u8]>) {
+    /// Removes a key, and leaves a hole. Moving an entry would change all of its postings, and mostly a new key follows.
+    pub(super) fn remove(&mut self, schema: &Schema, key: &Arc<[u8]>) {
         let Some(position) = self.forget(key) else { return };
-        let blocks = Arc::make_mut(&mut self.blocks);
-        let last = blocks.last_mut().and_then(|block| Arc::make_mut(block).pop());
-        if let Some(empty) = blocks.pop_if(|block| block.entries.is_empty()) {
-            self.bytes -= empty.bytes();
+        let entry = self.entry(position).clone();
+        self.postings.replace(schema, entry.record.as_ref().ok(), None, position);
+        self.hole_bytes += self.bytes_of_row(position);
+        self.holes.push(position);
+    }
+
+    pub(super) fn holes(&self) -> usize {
+        self.holes.len()
+    }
+
+    /// Moves the last entries into all holes.
+    pub(super) fn close_holes(&mut self, schema: &Schema) {
+        self.holes.sort_unstable();
+        while let Some(hole) = self.take_hole() {
+            let Some(last) = self.pop() else { break };
+            let end = self.len + self.holes.len();
+            if hole < end {
+                let record = last.entry.record.as_ref().ok();
+                self.postings.replace(schema, record, None, end);
+                self.postings.replace(schema, None, record, hole);
+                self.positions.lock().set_position(&last.entry.key, hole);
+                self.put(hole, last);
+            }
         }
-        if let Some(last) = last.filter(|_| position < self.len()) {
-            self.positions.lock().set_position(&last.entry.key, position);
-            self.put(position, last);
+        if self.len == 0 {
+            // Rounding errors of the sum end here, and later vectors may lie elsewhere.
+            (self.length, self.centerings) = (0.0, BTreeMap::new());
         }
     }
 
-    /// Removes a key from all but its block, and returns its position.
+    fn take_hole(&mut self) -> Option<usize> {
+        let position = self.holes.pop()?;
+        self.hole_bytes -= self.bytes_of_row(position);
+        Some(position)
+    }
+
+    fn entry(&self, position: usize) -> &Arc<Entry> {
+        &self.blocks[position / BLOCK_LEN].entries[position % BLOCK_LEN]
+    }
+
+    fn bytes_of_row(&self, position: usize) -> usize {
+        self.blocks[position / BLOCK_LEN].bytes_of_row(position % BLOCK_LEN)
+    }
+
+    /// Removes a key from all but its block and the postings, and returns its position.
     fn forget(&mut self, key: &Arc<[u8]>) -> Option<usize> {
         let position = self.positions.lock().remove(key)?.at as usize;
+        let entry = self.entry(position).clone();
         self.len -= 1;
-        let entry = &self.blocks[position / BLOCK_LEN].entries[position % BLOCK_LEN];
         self.bytes -= entry.bytes();
         self.failures -= usize::from(entry.record.is_err());
+        self.length -= entry.record.as_ref().map_or(0.0, |it| it.length);
         self.by_outdating.remove(&(entry.outdated_at, entry.key.clone()));
         Some(position)
     }
 
-    fn put(&mut self, position: usize, loose: Loose) {
-        let blocks = Arc::make_mut(&mut self.blocks);
-        match blocks.get(position / BLOCK_LEN) {
-            Some(block) => self.bytes -= block.bytes(),
-            None => blocks.push(Arc::new(Block {
-                entries: Vec::new(),
-                columns: Vec::new(),
-                slices: [0; _],
-            })),
+    fn pop(&mut self) -> Option<Loose> {
+        let last = Arc::make_mut(self.blocks.last_mut()?).pop();
+        if let Some(empty) = self.blocks.pop_if(|block| block.entries.is_empty()) {
+            self.bytes -= empty.bytes();
         }
-        let block = Arc::make_mut(&mut blocks[position / BLOCK_LEN]);
+        last
+    }
+
+    fn put(&mut self, position: usize, loose: Loose) {
+        match self.blocks.get(position / BLOCK_LEN) {
+            Some(block) => self.bytes -= block.bytes(),
+            None => self.blocks.push(Arc::default()),
+        }
+        let block = Arc::make_mut(&mut self.blocks[position / BLOCK_LEN]);
         block.put(position % BLOCK_LEN, loose);
         self.bytes += block.bytes();
     }
@@ -297,8 +328,11 @@ impl Table {
 
 impl Relocate for Table {
     fn relocate(&mut self, cursor: &mut Cursor) {
-        let blocks = Arc::make_mut(&mut self.blocks);
-        cursor.each(blocks.len(), &mut |cursor, at| {
+        let blocks = &mut self.blocks;
+        cursor.each(blocks.len() + self.postings.allocations(), &mut |cursor, at| {
+            if at >= blocks.len() {
+                return self.postings.relocate_next(cursor);
+            }
             let mut block = Block::clone(&blocks[at]);
             for entry in &mut block.entries {
                 let (key, record) = (Arc::<[u8]>::from(&*entry.key), entry.record.clone());

@@ -12,7 +12,7 @@ const GAP: u8 = 0xff;
 /// Stands between the strings of an array, so that no phrase reaches from one into the next.
 const BREAK: u8 = 0xfe;
 /// Longer words are not stemmed: no language has them, and the stemmer would be slow.
-const STEMMED_BYTES_MAX: usize = 64;
+pub(super) const STEMMED_BYTES_MAX: usize = 64;
 
 pub(super) type StopWords = BTreeSet<String>;
 
@@ -61,14 +61,14 @@ pub(super) fn take_word(text: &mut &[u8]) -> Vec<u8> {
     }
 }
 
-/// Returns the normalized words of a text.
-pub(super) fn words(mut text: &[u8], stop_words: &StopWords) -> impl Iterator<Item = String> {
+/// Returns the normalized words of a text, also its stop words.
+pub(super) fn words(mut text: &[u8]) -> impl Iterator<Item = String> {
     let next = move || {
         let word = (!text.is_empty()).then(|| take_word(&mut text))?;
         text.split_off_first();
         Some(normalize(&word, false))
     };
-    std::iter::from_fn(next).filter(|word| !word.is_empty() && !stop_words.contains(word))
+    std::iter::from_fn(next).filter(|word| !word.is_empty())
 }
 
 /// The normalized words or tags of a field, in their order.
@@ -95,9 +95,12 @@ impl Terms {
     }
 }
 
-/// Returns the terms that are not empty in what [`Terms::finish`] has returned.
+/// Returns the terms in what [`Terms::finish`] has returned.
 pub(super) fn split(terms: &[u8]) -> impl Iterator<Item = &[u8]> {
-    terms.split(|&it| it == GAP || it == BREAK).filter(|it| !it.is_empty())
+    let mut parts = terms.split(|&it| it == GAP);
+    // No term stands before the first gap or after the last.
+    _ = (parts.next(), parts.next_back());
+    parts.filter(|it| it.first() != Some(&BREAK))
 }
 
 /// The sides on which a term may be longer than its pattern.
@@ -121,7 +124,7 @@ pub(super) struct Beginning<'a> {
     pub(super) is_whole: bool,
 }
 
-fn stem(word: &str) -> std::borrow::Cow<'_, str> {
+pub(super) fn stem(word: &str) -> std::borrow::Cow<'_, str> {
     if word.len() > STEMMED_BYTES_MAX {
         return word.into();
     }
@@ -155,10 +158,17 @@ impl Pattern {
         self.finder.needle().len()
     }
 
-    pub(super) fn beginning(&self) -> Option<Beginning<'_>> {
-        let mut parts = self.finder.needle().strip_prefix(&[GAP])?.split(|&it| it == GAP);
-        let text = parts.next().filter(|it| !it.is_empty())?;
-        Some(Beginning { text, is_whole: parts.next().is_some() })
+    pub(super) fn stem(&self) -> Option<&str> {
+        self.stem.as_deref()
+    }
+
+    /// Returns the beginnings of terms, all of which each match has. The beginning of a suffix is unknown.
+    pub(super) fn beginnings(&self) -> impl Iterator<Item = Beginning<'_>> {
+        let needle = self.finder.needle();
+        let prefix =
+            memchr::memrchr(GAP, needle).map(|at| &needle[at + 1..]).filter(|it| !it.is_empty());
+        let whole = split(needle).map(|text| Beginning { text, is_whole: true });
+        whole.chain(prefix.map(|text| Beginning { text, is_whole: false }))
     }
 
     /// Counts the terms at which a match begins, up to `most`.

@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) enum Value {
     Number(f64),
     Text(#[serde(with = "serde_bytes")] Vec<u8>),
+    #[default]
     Null,
 }
 
@@ -36,6 +37,16 @@ impl Value {
         }
     }
 
+    /// Returns a stored number in the spelling of Redis, unless that would lose digits.
+    pub(super) fn respelled(stored: Vec<u8>) -> Value {
+        let short = parse_number(&stored).map(Value::Number);
+        let is_exact =
+            |it: &Value| it.text().is_some_and(|text| parse_number(&text) == it.number());
+        // A double cannot tell all integers of more than 15 digits apart.
+        let is_long_integer = stored.len() > 15 && stored[1..].iter().all(u8::is_ascii_digit);
+        short.filter(|it| !is_long_integer && is_exact(it)).unwrap_or(Value::Text(stored))
+    }
+
     pub(super) fn write(&self, reply: &mut Reply<'_>) {
         match self.text() {
             Some(text) => reply.bulk(&text),
@@ -49,7 +60,7 @@ impl Value {
 }
 
 /// A value by which rows are sorted. Null comes last in both directions.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct SortKey {
     pub(super) value: Value,
     pub(super) is_descending: bool,
@@ -90,7 +101,7 @@ impl PartialEq for SortKey {
 impl Eq for SortKey {}
 
 /// A field of a row.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Named {
     #[serde(with = "serde_bytes")]
     pub(super) name: Vec<u8>,

@@ -5,13 +5,20 @@
 //! Cauchy-Schwarz inequality, `q·x` exceeds `s·t·(c·d)` by at most `|q||e| + |f|(|x| + |e|)`. Every metric falls as
 //! `q·x` rises, so one product of integers gives a distance that the true one cannot be below. Only the few vectors
 //! whose bound could beat the results so far are read from the store.
+//!
+//! The errors grow with the largest element, so an offset that all vectors share would make the bound useless. With a
+//! center `m` of the field, `q·x = q·m + m·(x−m) + (q−m)·(x−m)`. The first two terms are calculated exactly, and only the
+//! differences from the center get codes.
 
 mod dot;
 
 use half::{bf16, f16};
+use std::sync::Arc;
 
 /// The relative margin of a bound for rounding. A sum of 32,768 doubles errs by less than a hundredth of it.
 const ROUNDING: f64 = 1e-9;
+/// The center of a field is the mean of so many first vectors.
+const CENTER_SAMPLE: usize = 64;
 /// Smaller magnitudes count as zero, and larger ones are refused: products of their squares would not fit a double.
 const MAGNITUDES: std::ops::Range<f64> = 1e-70..1e70;
 
@@ -116,9 +123,13 @@ fn in_range(mut vector: Vec<f64>) -> Result<Vec<f64>, String> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Scaling {
     scale: f64,
-    /// The lengths of the vector, and of its difference from the scaled code.
+    /// The length of the vector.
     length: f64,
+    /// The lengths of what was coded, and of its difference from the scaled code.
+    coded_length: f64,
     error: f64,
+    /// If the difference from the center was coded: the product of the center and that difference. Otherwise NaN.
+    along_center: f64,
 }
 
 /// A vector that is rounded to integers.
@@ -128,24 +139,53 @@ pub(super) struct Code<T> {
 }
 
 impl<T: Copy + Into<f64>> Code<T> {
-    fn up_to(largest: f64, vector: &[f64], truncate: impl Fn(f64) -> T) -> Self {
-        let scale = vector.iter().fold(MAGNITUDES.start, |most, it| most.max(it.abs())) / largest;
+    fn up_to(
+        largest: f64,
+        vector: &[f64],
+        center: Option<&[f64]>,
+        truncate: impl Fn(f64) -> T,
+    ) -> Self {
+        let difference = center.map(|it| Vec::from_iter(vector.iter().zip(it).map(|(a, b)| a - b)));
+        let coded = difference.as_deref().unwrap_or(vector);
+        let scale = coded.iter().fold(MAGNITUDES.start, |most, it| most.max(it.abs())) / largest;
         let elements: Vec<T> =
-            vector.iter().map(|&it| truncate(it / scale + 0.5_f64.copysign(it))).collect();
+            coded.iter().map(|&it| truncate(it / scale + 0.5_f64.copysign(it))).collect();
         let errors =
-            vector.iter().zip(&elements).map(|(exact, &it)| (exact - scale * it.into()).powi(2));
+            coded.iter().zip(&elements).map(|(exact, &it)| (exact - scale * it.into()).powi(2));
         let scaling = Scaling {
             scale,
             length: product(vector, vector).sqrt(),
+            coded_length: product(coded, coded).sqrt(),
             error: errors.sum::<f64>().sqrt(),
+            along_center: center.map_or(f64::NAN, |center| product(center, coded)),
         };
         Code { elements, scaling }
     }
 }
 
-impl Code<i8> {
-    pub(super) fn of(vector: &[f64]) -> Self {
-        Code::up_to(i8::MAX.into(), vector, |it| it as i8)
+/// Finds the center of the vectors of one field, and gives them their codes.
+#[derive(Clone, Default)]
+pub(super) struct Centering {
+    /// The mean of the first `sampled` vectors. It stays as it is once it is the center.
+    mean: Arc<[f64]>,
+    sampled: usize,
+}
+
+impl Centering {
+    fn center(&self) -> Option<&[f64]> {
+        (self.sampled == CENTER_SAMPLE).then_some(&self.mean)
+    }
+
+    pub(super) fn code(&mut self, vector: &[f64]) -> Code<i8> {
+        if self.sampled < CENTER_SAMPLE {
+            self.sampled += 1;
+            let means = self.mean.iter().chain(std::iter::repeat(&0.0));
+            let moved = |(new, mean): (&f64, &f64)| mean + (new - mean) / self.sampled as f64;
+            self.mean = vector.iter().zip(means).map(moved).collect();
+        }
+        // The vector is nearer to the center than to the origin.
+        let helps = |center: &&[f64]| 2.0 * product(center, vector) > product(center, center);
+        Code::up_to(i8::MAX.into(), vector, self.center().filter(helps), |it| it as i8)
     }
 }
 
@@ -158,14 +198,36 @@ pub(crate) struct QueryVector {
     pub(super) space: Space,
     exact: Vec<f64>,
     code: Code<i16>,
+    centered: Option<Centered>,
+}
+
+/// A query as the center of its field sees it.
+struct Centered {
+    code: Code<i16>,
+    center_length: f64,
+    /// The product of the query and the center.
+    product: f64,
 }
 
 impl QueryVector {
     pub(super) fn new(space: Space, exact: Vec<f64>) -> Self {
+        QueryVector { space, code: Self::code(&exact, None), exact, centered: None }
+    }
+
+    fn code(vector: &[f64], center: Option<&[f64]>) -> Code<i16> {
         // With larger elements, the product of two codes could overflow.
         let largest =
-            (i32::MAX as usize / (i8::MAX as usize * space.dimensions)).min(i16::MAX as usize);
-        QueryVector { space, code: Code::up_to(largest as f64, &exact, |it| it as i16), exact }
+            (i32::MAX as usize / (i8::MAX as usize * vector.len())).min(i16::MAX as usize);
+        Code::up_to(largest as f64, vector, center, |it| it as i16)
+    }
+
+    /// Prepares it for the codes of a field.
+    pub(super) fn adapt(&mut self, centering: &Centering) {
+        self.centered = centering.center().map(|center| Centered {
+            code: Self::code(&self.exact, Some(center)),
+            center_length: product(center, center).sqrt(),
+            product: product(center, &self.exact),
+        });
     }
 
     /// Returns the exact distance of a vector. A vector of zeros counts as orthogonal to all others.
@@ -184,10 +246,19 @@ impl QueryVector {
     /// Returns a distance that is at most that of the vector with this code.
     #[inline]
     pub(super) fn lower_bound(&self, code: &[i8], x: Scaling) -> f64 {
-        let q = self.code.scaling;
-        let product_max = f64::from(dot::dot(code, &self.code.elements)) * q.scale * x.scale
-            + q.length * x.error
-            + (q.error + ROUNDING * q.length) * (x.length + x.error);
+        let (query, known, center_length) = match &self.centered {
+            _ if x.along_center.is_nan() => (&self.code, 0.0, 0.0),
+            Some(it) => (&it.code, it.product + x.along_center, it.center_length),
+            None => return f64::NEG_INFINITY,
+        };
+        let q = query.scaling;
+        let product_max = known
+            + f64::from(dot::dot(code, &query.elements)) * q.scale * x.scale
+            + q.coded_length * x.error
+            + q.error * (x.coded_length + x.error)
+            + ROUNDING
+                * (q.coded_length + center_length)
+                * (x.coded_length + x.error + center_length);
         self.space.round_distance(match self.space.metric {
             Metric::L2 => {
                 (q.length.powi(2) + x.length.powi(2)) * (1.0 - ROUNDING) - 2.0 * product_max
@@ -224,7 +295,11 @@ mod tests {
             let vector = random_vector(random, dimensions);
             let other =
                 if round % 7 == 0 { vector.clone() } else { random_vector(random, dimensions) };
-            let (query, code) = (QueryVector::new(space, other), Code::of(&vector));
+            let mean = [&vector, &other, &random_vector(random, dimensions)][round / 6 % 3].clone();
+            let mean = mean.iter().map(|it| it * (1.0 + random.f64() * (round % 5) as f64 / 1e3));
+            let centering = &mut Centering { mean: mean.collect(), sampled: CENTER_SAMPLE };
+            let (mut query, code) = (QueryVector::new(space, other), centering.code(&vector));
+            query.adapt(centering);
             assert!(
                 query.lower_bound(&code.elements, code.scaling) <= query.distance(&vector),
                 "round {round}"
@@ -233,12 +308,23 @@ mod tests {
     }
 
     #[test]
-    fn the_bound_of_an_embedding_is_close() {
+    fn the_bound_of_an_embedding_is_close_also_with_a_common_offset() {
         let mut random = fastrand::Rng::with_seed(1);
-        let [a, b] =
-            [(); 2].map(|()| (0..384).map(|_| random.f64() - random.f64()).collect::<Vec<_>>());
-        let space = Space { element: Element::Float32, dimensions: 384, metric: Metric::Cosine };
-        let (query, code) = (QueryVector::new(space, a), Code::of(&b));
-        assert!(query.distance(&b) - query.lower_bound(&code.elements, code.scaling) < 0.01);
+        for offset in [0.0, 1000.0] {
+            let mut embedding = || {
+                let first = |at: usize| if at == 0 { offset } else { 0.0 };
+                Vec::from_iter((0..384).map(|at| first(at) + random.f64() - random.f64()))
+            };
+            let mut centering = Centering::default();
+            (0..CENTER_SAMPLE).for_each(|_| drop(centering.code(&embedding())));
+            let space =
+                Space { element: Element::Float32, dimensions: 384, metric: Metric::Cosine };
+            let (mut query, vector) = (QueryVector::new(space, embedding()), embedding());
+            query.adapt(&centering);
+            let code = centering.code(&vector);
+            assert!(
+                query.lower_bound(&code.elements, code.scaling) > 0.99 * query.distance(&vector)
+            );
+        }
     }
 }

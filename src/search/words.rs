@@ -2,6 +2,7 @@
 
 use crate::resp::Error;
 use std::fmt::Display;
+use std::ops::Bound;
 
 /// Returns the beginning of a user's text, fit for an error.
 pub(super) fn shown(text: impl AsRef<[u8]>) -> String {
@@ -17,9 +18,11 @@ pub(super) fn unsupported(what: impl Display) -> Error {
     invalid(format_args!("Larder does not support {what}: see docs/search.md"))
 }
 
-/// Parses a number, which may be infinite.
+/// Parses a number. It may be infinite, but not by having too large an exponent.
 pub(super) fn parse_number(text: &[u8]) -> Option<f64> {
-    str::from_utf8(text).ok()?.parse().ok().filter(|it: &f64| !it.is_nan())
+    let is_valid =
+        |it: &f64| it.is_finite() || it.is_infinite() && !text.iter().any(u8::is_ascii_digit);
+    str::from_utf8(text).ok()?.parse().ok().filter(is_valid)
 }
 
 /// The arguments that have not been read yet. Methods take the name of what they read, for their errors.
@@ -75,6 +78,18 @@ impl<'a> Words<'a> {
 
     pub(super) fn weight(&mut self, of: &str) -> Result<f64, Error> {
         self.parse(of, "a number from 0 to a billion", |it| parse_weight(it.as_bytes()))
+    }
+
+    pub(super) fn number(&mut self, of: &str) -> Result<f64, Error> {
+        self.parse(of, "a number", |it| parse_number(it.as_bytes()))
+    }
+
+    /// Reads an end of a range, which `(` leaves out of the range.
+    pub(super) fn bound(&mut self, of: &str) -> Result<Bound<f64>, Error> {
+        self.parse(of, "a number", |it| match it.strip_prefix('(') {
+            Some(number) => parse_number(number.as_bytes()).map(Bound::Excluded),
+            None => parse_number(it.as_bytes()).map(Bound::Included),
+        })
     }
 
     /// Reads a count, and returns so many arguments.

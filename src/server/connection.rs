@@ -195,7 +195,7 @@ impl<S: Service> Connection<S> {
                     && self.gate == Gate::Open
                     && self.replies.borrow_mut().keeps_together();
                 let flushed = !waits && self.write(cx)?;
-                if self.input_ended && self.is_blocked() {
+                if self.input_ended {
                     self.abandon_wait();
                 }
                 let answered = self.replies.borrow().waiting() == 0;

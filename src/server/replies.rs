@@ -70,6 +70,10 @@ pub struct Replies {
     pub(crate) is_handed_back: bool,
     /// The server has closed the connection, not the client.
     pub(crate) is_killed: bool,
+    /// The request under way stops if its client leaves, so the connection keeps reading to notice that.
+    pub(crate) watches_input: bool,
+    /// The client has closed the connection, or only its own side.
+    pub(crate) has_input_ended: bool,
 }
 
 enum Place {
@@ -125,6 +129,8 @@ impl Replies {
             starved: false,
             is_handed_back: false,
             is_killed: false,
+            watches_input: false,
+            has_input_ended: false,
         }
     }
 

@@ -73,6 +73,15 @@ fn replies_of_search() {
     ]);
 }
 
+/// These come from RediSearch 2.10.5, and also have documents, aggregations, and punctuation in texts.
+#[test]
+fn more_replies_of_search() {
+    replay_modules([
+        include_str!("recorded/more-search/resp2.txt"),
+        include_str!("recorded/more-search/resp3.txt"),
+    ]);
+}
+
 fn replay_modules(files: [&str; 2]) {
     for server in [Server::lone(&[]), Server::up(&[])] {
         for (file, protocol) in files.iter().zip(2..) {

@@ -1,4 +1,4 @@
-//! The syntax of search, and what it refuses. `recorded.rs` has replies from Redis, which are all about hashes.
+//! The syntax of search, and what it refuses. `recorded.rs` has replies from Redis.
 
 use super::{Cluster, Value};
 use crate::util::{Conn, Server, ok};
@@ -63,6 +63,33 @@ fn documents() {
     );
     let errors = flat(&conn.cmd("FT.INFO i").field("Index Errors").unwrap());
     assert!(errors.contains("cannot be a JSON string last indexing error key c"), "{errors}");
+}
+
+/// RediSearch 2.10.5 has given these replies too.
+#[test]
+fn queries_and_schemas_as_people_type_them() {
+    let server = Server::lone(&[]);
+    let conn = &mut server.conn();
+    for (line, expected) in [
+        ("FT.CREATE i PREFIX 1 k SCHEMA t TEXT SORTABLE weight NUMERIC p GEO g TAG", "OK"),
+        ("HSET k1 t report-1 weight 1 p 1,1 g a-b", "4"),
+        ("HSET k2 t report-2 weight 2 p 5,5", "3"),
+        ("HSET k3 t 'tea 2' weight 3", "2"),
+        ("FT.SEARCH i @t:(report-1) NOCONTENT", "[0]"),
+        ("FT.SEARCH i '@t:(report 1)' NOCONTENT", "[1 k1]"),
+        ("FT.SEARCH i '-tea 2' NOCONTENT SORTBY weight DIALECT 2", "[2 k1 k2]"),
+        ("FT.SEARCH i '(-tea) 2' NOCONTENT DIALECT 2", "[1 k2]"),
+        ("FT.SEARCH i 'tea|report 2 1' NOCONTENT", "[0]"),
+        ("FT.SEARCH i 'report the|tea' NOCONTENT", "[0]"),
+        (r"FT.SEARCH i '@g:{$g}' NOCONTENT PARAMS 2 g 'a\-b' DIALECT 2", "[1 k1]"),
+        ("FT.SEARCH i report FILTER weight (1 3 NOCONTENT", "[1 k2]"),
+        ("FT.SEARCH i * GEOFILTER p 1 1 10 km NOCONTENT", "[1 k1]"),
+        ("FT.CREATE j ON JSON SCHEMA $.g AS g TAG", "OK"),
+        (r#"JSON.MSET a $ '{"n":100}' b $ '{"n":9}' c $ '{"n":10}'"#, "OK"),
+        ("FT.AGGREGATE j * LOAD 3 $.n AS n SORTBY 2 @n ASC", "[3 [n 9] [n 10] [n 100]]"),
+    ] {
+        assert_eq!(flat(&conn.cmd(line)), expected, "{line}");
+    }
 }
 
 #[test]

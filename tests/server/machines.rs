@@ -157,6 +157,7 @@ fn leave_succeeds_if_the_voter_is_removed_just_before_its_order() {
 #[test]
 #[ignore = "needs the latest release: .ci/long upgrade"]
 fn the_latest_release_is_replaced_under_writes() {
+    use super::types::run;
     const FLAGS: &str = "--appendonly yes";
     let mut site = Site::new();
     let latest = std::env::var("LARDER_TEST_LATEST").expect("the path of that release");
@@ -166,6 +167,8 @@ fn the_latest_release_is_replaced_under_writes() {
         assert_eq!(servers[0].conn().cmd(line), ok());
     }
     store(&mut servers[0].conn(), 1000);
+    run(&mut servers[0].conn(), "FT.CREATE i PREFIX 1 doc SCHEMA n NUMERIC");
+    (0..50).for_each(|it| drop(run(&mut servers[0].conn(), &format!("HSET doc{it} n {it}"))));
     let writers = Writers::start(&site);
     site.program = this;
     for at in 0..3 {
@@ -175,7 +178,10 @@ fn the_latest_release_is_replaced_under_writes() {
             site.wait_status(1, |status| {
                 status["warnings"].to_string().contains("feature level 4")
             });
+            let create = "FT.CREATE j PREFIX 1 none SCHEMA name TEXT SORTABLE weight NUMERIC";
+            assert!(servers[0].conn().cmd(create).text().contains("larder cluster upgrade"));
             site.run(&format!("cluster upgrade {}", site.addr(1))).ok();
+            wait_for("the new level", || servers[0].conn().cmd(create) == ok());
         }
         site.wait_even(&[1, 2, 3]);
         writers.wait_progress();
@@ -184,6 +190,10 @@ fn the_latest_release_is_replaced_under_writes() {
         for mut conn in servers.iter().map(Server::conn) {
             assert_stored(&mut conn, 1000);
             assert_eq!(setting(&mut conn, "slowlog-max-len"), "7");
+            let page = run(&mut conn, "FT.SEARCH i @n>9 SORTBY n LIMIT 39 5");
+            assert_eq!(page.items()[2].field("n").unwrap().text(), "49");
+            let groups = run(&mut conn, "FT.AGGREGATE i * GROUPBY 0 REDUCE SUM 1 @n AS sum");
+            assert_eq!(groups.items()[1].field("sum").unwrap().text(), "1225");
             assert_eq!(conn.cmd("AUTH app secret"), ok());
         }
     }

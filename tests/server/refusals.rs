@@ -14,6 +14,19 @@ fn write_hashes(conn: &mut Conn, count: usize) {
 
 #[test]
 fn three_servers_delete_no_keys_for_a_client_that_was_killed() {
+    no_keys_are_deleted_after(|conn, _, id| drop(run(conn, &format!("CLIENT KILL ID {id}"))));
+}
+
+#[test]
+fn three_servers_delete_no_keys_for_a_client_that_has_disconnected() {
+    no_keys_are_deleted_after(|_, dropper, _| {
+        dropper.finish();
+        assert!(dropper.read().text().contains("closed its side"));
+    });
+}
+
+/// `end` gets another connection, the one that is dropping an index, and the id of that one.
+fn no_keys_are_deleted_after(end: fn(&mut Conn, &mut Conn, i64)) {
     const KEYS: usize = 30_000;
     let site = Site::new();
     let servers = site.three("");
@@ -26,7 +39,7 @@ fn three_servers_delete_no_keys_for_a_client_that_was_killed() {
     wait_for("the first deletions", || run(conn, "DBSIZE").int() < KEYS as i64);
     // The dropping is halfway while this node does not answer.
     servers[1].freeze();
-    run(conn, &format!("CLIENT KILL ID {id}"));
+    end(conn, dropper, id);
     servers[1].thaw();
     assert!(dropper.closed());
     // A request that was under way may still be executed.

@@ -1,5 +1,6 @@
 //! Search on one server and on three. `commands/search.rs` has the syntax, and `commands/recorded.rs` Redis's replies.
 
+mod costs;
 mod model;
 
 use super::types::{info, run};
@@ -18,7 +19,7 @@ fn found(conn: &mut Conn, query: &str) -> Vec<String> {
 }
 
 fn count(conn: &mut Conn) -> i64 {
-    run(conn, "FT.SEARCH i * LIMIT 0 0").items()[0].int()
+    run(conn, "FT.SEARCH i * LIMIT 0 0 TIMEOUT 0").items()[0].int()
 }
 
 fn fill(conn: &mut Conn, numbers: std::ops::Range<usize>) {
@@ -126,7 +127,7 @@ fn a_full_cache_levels_off_and_keeps_its_hits() {
     }
     assert_eq!(found(conn, "@n<2"), ["k0"]);
     assert!(
-        sizes[30..].iter().all(|it| (LIMIT_BYTES / 4..LIMIT_BYTES * 3 / 4).contains(it)),
+        sizes[30..].iter().all(|it| (LIMIT_BYTES / 2..LIMIT_BYTES * 7 / 8).contains(it)),
         "{sizes:?}"
     );
     wait_for("the end of eviction", || count(conn) == run(conn, "DBSIZE").int());

@@ -1,38 +1,31 @@
 //! The `FT.*` commands at a coordinator. Each runs as a task, for which the client's later requests wait.
-//!
-//! A scan may take long, so it goes to each node on a lane instead of a shared link. It changes nothing, so the
-//! coordinator simply asks all nodes again until their answers fit together.
+
+mod queries;
 
 use crate::cluster::metadata::Edit;
 use crate::command::{self, Found, SearchCommand};
-use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::{Planned, Stop};
 use crate::coordinator::router::Router;
-use crate::coordinator::router::lane::{self, Lane};
 use crate::feature::Feature;
 use crate::filesystem::deferred;
-use crate::resp::{self, Args, ArgsBuf, Error, ErrorCode, Output, Proto, Reply, raw};
-use crate::search::{
-    self, Allowance, Answer, Definition, Known, Question, Request, Schema, Wanted,
-};
+use crate::resp::{Args, ArgsBuf, Error, ErrorCode, Output, Reply, raw};
+use crate::search::{self, Definition, Known, Schema, Wanted};
 use crate::server::failure::NodeReply;
 use crate::server::{Call, Client, Outcome, Server, sleep};
 use crate::state::User;
 use crate::stats::Timestamp;
-use crate::task::{spawn_blocking, spawn_local};
-use bytes::{Bytes, BytesMut};
-use futures_util::future::join_all;
+use crate::task::spawn_local;
+use bytes::Bytes;
+use queries::Attempt;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The pause before the nodes are asked again.
 const PAUSE: Duration = Duration::from_millis(20);
-/// More bytes than this are parsed or merged on another thread, so that the worker's other clients do not wait.
-const INLINE_BYTES_MAX: usize = 32 << 10;
 /// So many keys are touched or deleted by one request.
 const KEYS_AT_ONCE: usize = 1000;
 /// FT.DROPINDEX with DD looks for so many keys at a time.
@@ -56,7 +49,7 @@ impl Coordinator {
         let (request, began) = (args.to_owned(), Timestamp::now());
         let task = Task {
             router: self.router.clone(),
-            caller: Caller::reserve(call, found.id, request.memory(), false),
+            caller: Caller::reserve(call, found.id, request.memory(), false).watched(),
             class: call.session.link_class,
             user: call.session.user.clone(),
             client: call.session.client.clone(),
@@ -87,17 +80,6 @@ async fn edit(server: &Server, edit: Edit) -> Result<(), Error> {
         .map_err(|_| Error::CLUSTER_DOWN)?
         .map(drop)
         .map_err(Error::from)
-}
-
-/// Runs work whose time grows with `bytes`.
-async fn compute<T: Send + 'static>(
-    bytes: usize,
-    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
-    if bytes <= INLINE_BYTES_MAX {
-        return work();
-    }
-    spawn_blocking(work).await.unwrap_or(Err(Error::CLUSTER_DOWN))
 }
 
 /// Turns an error reply into an error. A request that has lost its connection counts as one to repeat.
@@ -131,14 +113,6 @@ impl Task {
         self.router.server()
     }
 
-    fn allowance(&self, timeout: Duration) -> Allowance {
-        let config = &self.server().config;
-        // A lane gives up on a larger reply, which would look like a failure of the node.
-        let of_lane = Some(config.clients_limit()).filter(|&it| it > 0).unwrap_or(u64::MAX);
-        let bytes = config.number_of(Setting::GatherMax).min(of_lane) as usize;
-        Allowance { deadline: Instant::now() + timeout, bytes }
-    }
-
     async fn run(&self, command: SearchCommand, args: Args<'_>) -> Result<Bytes, Error> {
         // Without a grant, this member may have missed an index that another client has just created or dropped.
         self.persist(async || {
@@ -156,11 +130,9 @@ impl Task {
             SearchCommand::Create => self.create(args).await.map(|()| reply.ok())?,
             SearchCommand::Drop => self.drop_index(args).await.map(|()| reply.ok())?,
             SearchCommand::Info => {
-                let (index, allowance) =
-                    (self.find(args)?, self.allowance(search::TIMEOUT_DEFAULT));
-                let answer = self
-                    .persist(async || self.ask(&index, &Wanted::Info, args, allowance).await)
-                    .await?;
+                let index = self.find(args)?;
+                let inquiry = self.inquiry(&index, args, search::TIMEOUT_DEFAULT);
+                let answer = self.persist(async || inquiry.ask(Wanted::Info, 0).await).await?;
                 search::write_info(args.at(1), &index.schema, &answer, reply);
             }
             SearchCommand::Query => return self.query(args).await,
@@ -189,11 +161,16 @@ impl Task {
 
     async fn create(&self, args: Args<'_>) -> Result<(), Error> {
         let definition = Definition::new(args)?;
-        self.check_prefixes(&Schema::parse(&definition.arguments)?)?;
-        if !self.server().metadata.supports(Feature::Search) {
+        let schema = Schema::parse(&definition.arguments)?;
+        self.check_prefixes(&schema)?;
+        let (feature, what) = match schema.has_fields_like_options {
+            true => (Feature::FieldsNamedLikeOptions, "fields that are named like options"),
+            false => (Feature::Search, "indexes"),
+        };
+        if !self.server().metadata.supports(feature) {
             return Err(Error::from(format!(
-                "ERR indexes need feature level {}: when all members run this release, run `larder cluster upgrade`",
-                Feature::Search.level()
+                "ERR {what} need feature level {}: when all members run this release, run `larder cluster upgrade`",
+                feature.level()
             )));
         }
         edit(self.server(), Edit::CreateIndex(definition)).await
@@ -243,8 +220,18 @@ impl Task {
             count.as_bytes(),
         ]);
         loop {
-            let allowance = self.allowance(search::TIMEOUT_DEFAULT);
-            let answer = self.gather(index, &wanted, request.args(), allowance).await?;
+            let inquiry = self.inquiry(index, request.args(), search::TIMEOUT_DEFAULT);
+            let answer = inquiry
+                .repeat(async |grant| {
+                    let answer = inquiry.ask(wanted.clone(), grant.claim.bytes).await?;
+                    Ok(match answer.check_built() {
+                        Err(error) if denied.is_some() || answer.bytes() == 0 => {
+                            Attempt::Building(error)
+                        }
+                        _ => Attempt::Done(answer),
+                    })
+                })
+                .await?;
             let (is_built, keys) = (answer.check_built().is_ok(), answer.into_keys());
             let is_last = is_built && keys.len() < DELETED_PAGE;
             let key = keys.iter().find(|key| !may_write(key));
@@ -259,35 +246,6 @@ impl Task {
                 return Ok(());
             }
         }
-    }
-
-    async fn query(&self, args: Args<'_>) -> Result<Bytes, Error> {
-        let index = self.find(args)?;
-        let (schema, owned) = (index.schema.clone(), args.to_owned());
-        let request =
-            compute(args.payload_len(), move || Request::parse(owned.args(), &schema)).await?;
-        let (allowance, proto) = (self.allowance(request.timeout), self.caller.proto());
-        let mut corpus = None;
-        if request.needs_corpus() && self.router.sole().is_none() {
-            corpus = Some(self.gather(&index, &Wanted::Corpus, args, allowance).await?.corpus);
-        }
-        let answer = self.gather(&index, &Wanted::Rows(corpus), args, allowance).await?;
-        let (reply, keys) = compute(answer.bytes() + args.payload_len(), move || {
-            let mut output = Output::default();
-            let keys = search::write_results(
-                &request,
-                answer,
-                allowance,
-                &mut Reply::new(&mut output, proto),
-            )?;
-            Ok((output.take(), keys))
-        })
-        .await?;
-        // Only now is it known which candidates are hits. If a node misses that, the reply is still right.
-        for keys in keys.chunks(KEYS_AT_ONCE) {
-            self.send("TOUCH", keys).await.ok();
-        }
-        Ok(reply)
     }
 
     /// Sends a command to the nodes of some keys.
@@ -311,7 +269,7 @@ impl Task {
         let mut paused = Duration::ZERO;
         loop {
             if self.caller.is_gone() {
-                return Err(Error::new("ERR the client has gone"));
+                return Err(search::ABANDONED);
             }
             match attempt().await {
                 Err(error)
@@ -326,74 +284,5 @@ impl Task {
             }
             sleep(PAUSE).await;
         }
-    }
-
-    /// Returns the answer for all keys. While the index is being built, it waits.
-    async fn gather(
-        &self,
-        index: &Known,
-        wanted: &Wanted,
-        args: Args<'_>,
-        allowance: Allowance,
-    ) -> Result<Answer, Error> {
-        let mut timed_out = search::TIMED_OUT;
-        loop {
-            let asked = self.persist(async || self.ask(index, wanted, args, allowance).await).await;
-            let answer = asked
-                .map_err(|error| if error == search::TIMED_OUT { timed_out } else { error })?;
-            let is_enough = matches!(wanted, Wanted::RowsSoFar) && answer.bytes() > 0;
-            let (Err(building), false) = (answer.check_built(), is_enough) else {
-                return Ok(answer);
-            };
-            timed_out = building;
-            sleep(PAUSE).await;
-        }
-    }
-
-    /// Asks all owners once, and merges their answers.
-    async fn ask(
-        &self,
-        index: &Known,
-        wanted: &Wanted,
-        args: Args<'_>,
-        allowance: Allowance,
-    ) -> Result<Answer, Error> {
-        allowance.check_time()?;
-        if self.find(args)?.id != index.id {
-            return Err(search::not_found(args.at(1)));
-        }
-        if self.router.routes().awaits_any_takeover() {
-            return Err(Error::CLUSTER_DOWN);
-        }
-        let time_left = allowance.deadline.saturating_duration_since(Instant::now());
-        let question = search::encode(&Question {
-            index: index.id,
-            wanted: wanted.clone(),
-            user: self.user.limits.clone(),
-            command: self.found.full_name.to_owned(),
-            timeout_ms: time_left.as_millis() as u32 + 1,
-            bytes_max: allowance.bytes,
-        })?;
-        let words: Vec<_> =
-            [b"LARDER", &b"SEARCH"[..], &question].into_iter().chain(args.from(0)).collect();
-        let mut request = BytesMut::new();
-        resp::encode(&mut request, words.into_iter());
-        let nodes = 0..self.router.routes().table().nodes().len();
-        let lanes: Vec<_> = nodes.map(|node| Lane::new(node, &self.router, Proto::Resp2)).collect();
-        let of_node =
-            async |lane: &Lane| checked(lane::answer(lane.ask(Proto::Resp2, 0, &request, 1)).await);
-        let replies = tokio::select! {
-            // Even after an error: the scans of further attempts would otherwise pile up at the other nodes.
-            replies = join_all(lanes.iter().map(of_node)) => replies.into_iter().collect::<Result<Vec<_>, _>>()?,
-            () = sleep(time_left) => return Err(search::TIMED_OUT),
-        };
-        drop(lanes);
-        compute(replies.iter().map(Bytes::len).sum(), move || {
-            // A lane whose connection has ended replies with a null.
-            let answers =
-                replies.iter().map(|it| search::decode(raw::text(it).ok_or(Error::CLUSTER_DOWN)?));
-            Answer::merge(answers.collect::<Result<_, _>>()?).ok_or(MOVING)
-        })
-        .await
     }
 }

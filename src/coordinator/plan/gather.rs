@@ -14,10 +14,14 @@ use bytes::Bytes;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Larger sets of values, in bytes, are combined by a separate thread, so as not to block the worker.
 pub(crate) const MERGED_HERE_MAX: usize = 256 * 1024;
+/// A client that has closed only its side of the connection, as `nc -N` does, looks like one that has gone. Its request
+/// may still take this long.
+const HALF_CLOSED_MAX: Duration = Duration::from_millis(250);
 
 /// The recipient of the reply to a request, with data for statistics.
 #[derive(Clone)]
@@ -72,9 +76,17 @@ impl Caller {
         self.replies.borrow().is_killed
     }
 
+    /// Lets [`Caller::is_gone`] notice a client that disconnects while its request is under way.
+    pub(crate) fn watched(self) -> Self {
+        self.replies.borrow_mut().watches_input = true;
+        self
+    }
+
     /// Returns whether the client's connection is closed, by either end.
     pub(crate) fn is_gone(&self) -> bool {
-        !self.replies.borrow().awaits(self.place)
+        let replies = self.replies.borrow();
+        !replies.awaits(self.place)
+            || replies.has_input_ended && self.started.elapsed() > HALF_CLOSED_MAX
     }
 
     /// Delivers the reply.

@@ -97,6 +97,27 @@ impl<'a> Cursor<'a> {
         if word.is_empty() { Err(self.error(format_args!("expected {what}"))) } else { Ok(word) }
     }
 
+    /// Takes a number that is at least as long as the word at this position. As in Redis, such a number is one word
+    /// with its sign, its point and its exponent. `signs` has the signs of the dialect.
+    pub(crate) fn number_word(&mut self, signs: &[u8]) -> Option<&'a [u8]> {
+        let text = self.rest;
+        // Returns the end of the digits that follow an optional sign.
+        let digits = |from: usize, signs: &[u8]| {
+            let from = from + usize::from(text.get(from).is_some_and(|it| signs.contains(it)));
+            let len = text[from..].iter().take_while(|it| it.is_ascii_digit()).count();
+            (len > 0).then_some(from + len)
+        };
+        let mut end = digits(0, signs)?;
+        for (marks, signs) in [(&b"."[..], &b""[..]), (b"eE", signs)] {
+            if text.get(end).is_some_and(|it| marks.contains(it)) {
+                end = digits(end + 1, signs).unwrap_or(end);
+            }
+        }
+        let mut after_word = text;
+        take_word(&mut after_word);
+        (end >= text.len() - after_word.len()).then(|| self.rest.split_off(..end)).flatten()
+    }
+
     /// Takes the text before the first of some bytes that no backslash escapes. The text keeps its backslashes.
     pub(crate) fn until(&mut self, ends: &[u8]) -> &'a [u8] {
         let mut len = 0;

@@ -1,17 +1,15 @@
 //! Parses a query by recursive descent.
 //!
-//! From dialect 2 on, `|` binds least, and `-`, `~` and `@field:` apply to the next clause only. In dialect 1, `|` binds
-//! more tightly than the space between clauses, words in a row are one clause, and `-` negates the clauses after it.
+//! From dialect 2 on, `|` binds least, and `-`, `~` and `@field:` apply to the next clause, and to the numbers, prefixes, suffixes
+//! and parameters right after it. In dialect 1, `|` binds more tightly than the space between clauses, words in a row are
+//! one clause, and `-` negates the clauses after it. These are the rules of Redis's grammars.
 //!
 //! A clause of only stop words is `None`, and its parent leaves it out.
 
 use super::cursor::Cursor;
 use super::tree::{Filter, Query, Term, VectorClause};
-use crate::collections::geohash::Point;
 use crate::resp::Error;
-use crate::search::record::is_place;
 use crate::search::schema::{FieldKind, Flag, Schema};
-use crate::search::table::Bits;
 use crate::search::text::{self, Pattern, Wildcards, is_word_byte, normalize};
 use crate::search::vector::QueryVector;
 use crate::search::words::{Words, invalid, parse_number, parse_weight, shown, unsupported};
@@ -24,7 +22,6 @@ const TERMS_MAX: usize = 16_384;
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
 const NO_EMPTY: &str = "Use `INDEXEMPTY` in field creation to find empty strings";
 const VECTORS_MAX: usize = 16;
-const METERS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("ft", 0.3048)];
 
 type Clause = Result<Option<Filter>, Error>;
 
@@ -42,12 +39,15 @@ pub(crate) fn parse(text: &[u8], schema: &Schema, settings: &Settings<'_>) -> Re
     let at = Cursor::new(text)?;
     let mut parser =
         Parser { at, schema, settings, query: Query::default(), terms: 0, expanded_bytes: 0 };
+    let mut filter = None;
     if parser.peek().is_some() {
-        parser.query.filter = parser.expression(&settings.fields)?.unwrap_or_default();
+        filter = parser.expression(&settings.fields)?;
     }
     if parser.at.take_both("=>", "[") {
         parser.nearest()?;
+        filter.get_or_insert(Filter::Everything);
     }
+    parser.query.filter = filter.unwrap_or_default();
     match parser.peek() {
         Some(_) => {
             Err(parser.at.error("expected the end of the query; a backslash escapes punctuation"))
@@ -62,6 +62,20 @@ fn join(mut parts: Vec<Filter>, as_one: fn(Vec<Filter>) -> Filter) -> Option<Fil
 
 fn begins_word(byte: u8) -> bool {
     is_word_byte(byte) || byte == b'\\'
+}
+
+/// Returns the words of a phrase in dialect 1, where a number is one word also within quotes.
+fn old_phrase(phrase: &[u8]) -> Result<Vec<String>, Error> {
+    let (mut at, mut words) = (Cursor::new(phrase)?, Vec::new());
+    while !at.rest.is_empty() {
+        let word = at.number_word(b"-").map_or_else(|| text::take_word(&mut at.rest), Vec::from);
+        if word.is_empty() {
+            at.rest.split_off_first();
+        } else {
+            words.push(normalize(&word, false));
+        }
+    }
+    Ok(words)
 }
 
 /// The parameter `fields` of its methods has the fields in which words are looked for.
@@ -79,7 +93,7 @@ impl<'a> Parser<'a> {
     fn peek(&mut self) -> Option<u8> {
         while let Some(byte) = self.at.peek() {
             let is_skipped = byte.is_ascii_control()
-                || b"!#&+,./<>?^`".contains(&byte)
+                || b"!#&+,./<>?^`".contains(&byte) && !self.is_at_number()
                 || byte == b'=' && !self.at.rest.starts_with(b"=>")
                 || byte == b'\''
                     && (self.settings.dialect == 1 || self.at.clone().quoted().is_none());
@@ -89,6 +103,14 @@ impl<'a> Parser<'a> {
             self.at.rest = &self.at.rest[1..];
         }
         None
+    }
+
+    fn signs(&self) -> &'static [u8] {
+        if self.settings.dialect == 1 { b"-" } else { b"+-" }
+    }
+
+    fn is_at_number(&self) -> bool {
+        self.at.clone().number_word(self.signs()).is_some()
     }
 
     fn expression(&mut self, fields: &[usize]) -> Clause {
@@ -119,10 +141,26 @@ impl<'a> Parser<'a> {
             } else {
                 self.clause(fields)
             }?);
-            if self.peek().is_none_or(|it| b")|=".contains(&it) || ends.contains(&it)) {
+            if self
+                .peek()
+                .is_none_or(|it| b")|=".contains(&it) || ends.contains(&it) && !self.is_at_number())
+            {
                 return Ok(join(parts, Filter::And));
             }
         }
+    }
+
+    /// Reads what `-`, `~` or `@field:` apply to from dialect 2 on.
+    fn operand(&mut self, fields: &[usize]) -> Clause {
+        let mut parts = Vec::from_iter(self.clause(fields)?);
+        while let Some(next) = self.peek() {
+            let is_prefix = begins_word(next) && !self.is_at_plain_word();
+            if !(is_prefix || b"$*".contains(&next) || self.is_at_number()) {
+                break;
+            }
+            parts.extend(self.clause(fields)?);
+        }
+        Ok(join(parts, Filter::And))
     }
 
     fn clause(&mut self, fields: &[usize]) -> Clause {
@@ -139,12 +177,14 @@ impl<'a> Parser<'a> {
 
     fn bare_clause(&mut self, fields: &[usize]) -> Clause {
         let (first, is_old) = (self.peek(), self.settings.dialect == 1);
-        if self.at.take("-") {
+        let is_plain = first.is_some_and(begins_word) || self.is_at_number();
+        if !is_plain && self.at.take("-") {
             let inner =
-                if is_old { self.intersection(fields, b"-~\"") } else { self.clause(fields) }?;
+                if is_old { self.intersection(fields, b"-~\"") } else { self.operand(fields) }?;
             Ok(inner.map(|it| Filter::Not(Box::new(it))))
         } else if self.at.take("~") {
-            let inner = if is_old { self.intersection(fields, b"~") } else { self.clause(fields) }?;
+            let inner =
+                if is_old { self.intersection(fields, b"~") } else { self.operand(fields) }?;
             Ok(inner.map(|it| Filter::Optional(Box::new(it))))
         } else if self.at.take("(") {
             let inner = self.expression(fields)?;
@@ -162,8 +202,14 @@ impl<'a> Parser<'a> {
             Err(unsupported("fuzzy words such as %word%"))
         } else {
             let mut parts = Vec::from_iter(self.word(fields)?);
-            while is_old && first.is_some_and(begins_word) && self.is_at_plain_word() {
-                parts.extend(self.word(fields)?);
+            // A stop word ends the row, and so does a number after the second word.
+            while is_old && is_plain && !parts.is_empty() && self.is_at_plain_word() {
+                let (before, may_join) = (self.at, parts.len() == 1 || !self.is_at_number());
+                let Some(word) = (if may_join { self.word(fields)? } else { None }) else {
+                    self.at = before;
+                    break;
+                };
+                parts.push(word);
             }
             Ok(join(parts, Filter::And))
         }
@@ -171,8 +217,10 @@ impl<'a> Parser<'a> {
 
     fn is_at_plain_word(&mut self) -> bool {
         self.peek();
-        let mut ahead = self.at.rest;
-        !text::take_word(&mut ahead).is_empty() && !ahead.starts_with(b"*")
+        let mut ahead = self.at;
+        let is_word = ahead.number_word(self.signs()).is_some()
+            || !text::take_word(&mut ahead.rest).is_empty();
+        is_word && !ahead.rest.starts_with(b"*")
     }
 
     /// Reads the name of a field, after its `@`.
@@ -241,7 +289,7 @@ impl<'a> Parser<'a> {
             return Err(self.at.error("expected words after a TEXT field"));
         }
         let fields: Vec<_> = outer.iter().copied().filter(|it| named.contains(it)).collect();
-        if self.settings.dialect == 1 { self.union(&fields) } else { self.clause(&fields) }
+        if self.settings.dialect == 1 { self.union(&fields) } else { self.operand(&fields) }
     }
 
     /// Reads `$name`, if that follows, and returns the value of the parameter.
@@ -274,8 +322,7 @@ impl<'a> Parser<'a> {
 
     fn term(&mut self, field: usize, weight: f64, pattern: Pattern) -> Result<Term, Error> {
         self.spend(1, pattern.len())?;
-        let bits = pattern.beginning().and_then(|it| Bits::of(self.schema, field, it));
-        Ok(Term { field, weight, pattern, bits })
+        Ok(Term { field, weight, pattern })
     }
 
     /// Adds a word or a phrase. `pattern` is told whether the field is stemmed.
@@ -303,9 +350,10 @@ impl<'a> Parser<'a> {
     fn word(&mut self, fields: &[usize]) -> Clause {
         self.refuse_wildcards()?;
         let before = self.at.take_adjacent("*");
-        let word = match self.parameter()? {
+        let number = self.at.number_word(self.signs());
+        let word = match number.map_or_else(|| self.parameter(), |it| Ok(Some(it)))? {
             Some([]) => return self.phrase(b"", fields),
-            Some(value) => normalize(value, false),
+            Some(value) => normalize(&Cursor::unescape(value), false),
             None if before && !self.at.rest.first().is_some_and(|it| begins_word(*it)) => {
                 return Ok(Some(Filter::Everything));
             }
@@ -313,7 +361,7 @@ impl<'a> Parser<'a> {
         };
         let wildcards = Wildcards { before, after: self.at.take_adjacent("*") };
         let is_whole = wildcards == Wildcards::default();
-        if is_whole && self.schema.stop_words.contains(&word) {
+        if is_whole && number.is_none() && self.schema.stop_words.contains(&word) {
             return Ok(None);
         }
         self.add_word(fields, |is_stemmed| match is_stemmed && is_whole {
@@ -323,7 +371,12 @@ impl<'a> Parser<'a> {
     }
 
     fn phrase(&mut self, phrase: &[u8], fields: &[usize]) -> Clause {
-        let mut words: Vec<_> = text::words(phrase, &self.schema.stop_words).collect();
+        // As in Redis, a phrase keeps its stop words, although no index has them.
+        let mut words = if self.settings.dialect == 1 {
+            old_phrase(phrase)?
+        } else {
+            text::words(phrase).collect()
+        };
         if phrase.is_empty() {
             if let [field] = fields {
                 self.require(*field, Flag::IndexEmpty, NO_EMPTY)?;
@@ -350,7 +403,7 @@ impl<'a> Parser<'a> {
         let before = self.at.take("*");
         self.refuse_wildcards()?;
         let tag = if let Some(value) = self.parameter()? {
-            value.to_vec()
+            Cursor::unescape(value)
         } else if let Some(quoted) = self.at.quoted() {
             Cursor::unescape(quoted)
         } else {
@@ -418,12 +471,12 @@ impl<'a> Parser<'a> {
     }
 
     fn circle(&mut self, field: usize) -> Result<Filter, Error> {
-        let (start, longitude, latitude) = (self.at, self.number()?, self.number()?);
-        if !is_place(longitude, latitude) {
-            return Err(start.error("expected a longitude and a latitude"));
+        let mut arguments = [&b""[..]; 4];
+        for argument in &mut arguments {
+            self.at.take(",");
+            *argument = self.argument()?;
         }
-        let meters = self.radius()? * Words(&[self.argument()?]).choice("the unit", &METERS)?;
-        Ok(Filter::Circle { field, center: Point { longitude, latitude }, meters })
+        Filter::circle(field, "a GEO field", &mut Words(&arguments))
     }
 
     /// Reads the parameter with a vector, and returns the position of its clause.

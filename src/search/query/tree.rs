@@ -1,10 +1,13 @@
 //! A parsed query. Fields are positions in the schema.
 
 use crate::collections::geohash::Point;
-use crate::search::table::Bits;
+use crate::resp::Error;
 use crate::search::text::Pattern;
 use crate::search::vector::QueryVector;
+use crate::search::words::{Words, invalid};
 use std::ops::Bound;
+
+const METERS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("mi", 1609.34), ("ft", 0.3048)];
 
 #[derive(Default)]
 pub(crate) struct Query {
@@ -53,13 +56,29 @@ pub(crate) enum Filter {
     },
 }
 
+impl Filter {
+    /// Reads a longitude, a latitude, a radius and its unit.
+    pub(in crate::search) fn circle(
+        field: usize,
+        of: &str,
+        words: &mut Words<'_>,
+    ) -> Result<Self, Error> {
+        let center = Point::new(words.number(of)?, words.number(of)?);
+        let radius = Some(words.number(of)?).filter(|it| *it >= 0.0);
+        let (Some(center), Some(radius)) = (center, radius) else {
+            return Err(invalid(format_args!(
+                "Bad arguments for {of}: expected a longitude, a latitude from -85.05 to 85.05, and a radius of 0 or more"
+            )));
+        };
+        Ok(Filter::Circle { field, center, meters: radius * words.choice("the unit", &METERS)? })
+    }
+}
+
 /// A word or a tag in one field.
 pub(crate) struct Term {
     pub(crate) field: usize,
     pub(crate) weight: f64,
     pub(crate) pattern: Pattern,
-    /// What the signature of every match has.
-    pub(crate) bits: Option<Bits>,
 }
 
 pub(crate) struct VectorClause {

@@ -291,6 +291,7 @@ impl<S: Service> Connection<S> {
                 return false;
             }
             self.gate = Gate::Open;
+            self.replies.borrow_mut().watches_input = false;
             self.session.client.note_postponed(false);
         }
         // A reply must not overtake messages that were pushed before its request was read.

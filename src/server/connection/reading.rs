@@ -82,12 +82,15 @@ impl<S: Service> Connection<S> {
         self.gate == Gate::UntilAnswered && self.session.client.is_blocked()
     }
 
-    /// Ends the wait of a blocked client whose input has ended, so that nothing more is popped for it. It may have closed
-    /// only its side of the connection, so it still gets the replies that are in flight.
+    /// Tells a request under way that the input has ended, and ends the wait of a blocked client, so that nothing more is
+    /// popped for it. The client may have closed only its side, so it still gets the replies that are in flight.
     #[cold]
     pub(super) fn abandon_wait(&mut self) {
-        self.session.closing = true;
-        self.session.client.leave();
+        self.replies.borrow_mut().has_input_ended = true;
+        if self.is_blocked() {
+            self.session.closing = true;
+            self.session.client.leave();
+        }
     }
 
     /// Returns where to read from next. `flushed` says whether all that may be sent is written. Returns `None` if another
@@ -100,7 +103,9 @@ impl<S: Service> Connection<S> {
             self.input.drop_ahead();
             return (self.discards && !self.input_ended).then_some(Source::Discard);
         }
-        if self.is_blocked() {
+        if self.is_blocked()
+            || self.gate == Gate::UntilAnswered && self.replies.borrow().watches_input
+        {
             // This is the only way to notice that the client has disconnected.
             let has_room = self.input.ahead() < WAITING_AHEAD_BYTES_MAX;
             return (has_room && !self.input_ended).then_some(Source::Ahead);

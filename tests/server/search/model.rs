@@ -60,7 +60,9 @@ fn clause(random: &mut Rng, depth: u8) -> Clause {
     if depth > 0 && random.u8(..4) > 0 {
         let [a, b] = [(); 2].map(|()| clause(random, depth - 1));
         return match random.u8(..3) {
-            0 => new(format!("({} {})", a.text, b.text), move |it| (a.holds)(it) && (b.holds)(it)),
+            0 => {
+                new(format!("(({}) {})", a.text, b.text), move |it| (a.holds)(it) && (b.holds)(it))
+            }
             1 => new(format!("({}|{})", a.text, b.text), move |it| (a.holds)(it) || (b.holds)(it)),
             _ => new(format!("-{}", a.text), move |it| !(a.holds)(it)),
         };
@@ -119,7 +121,7 @@ fn check_page(conn: &mut Conn, random: &mut Rng, entries: &BTreeMap<String, Entr
         _ => {
             let radius = matches.get(nearest).map_or(0.5, |(_, it)| distance(it)).max(0.0);
             matches.retain(|(_, it)| distance(it) <= radius);
-            format!("'@v:[VECTOR_RANGE {radius} $v]=>{{$YIELD_DISTANCE_AS: d}} {text}' SORTBY d")
+            format!("'@v:[VECTOR_RANGE {radius} $v]=>{{$YIELD_DISTANCE_AS: d}} ({text})' SORTBY d")
         }
     };
     let offset = random.usize(..3);
