@@ -39,7 +39,7 @@ mod value;
 mod vector;
 mod words;
 
-pub(crate) use allowance::{ABANDONED, Allowance, Claim, Grant, TIMED_OUT, TOO_LARGE};
+pub(crate) use allowance::{ABANDONED, Allowance, Claim, Grant, Signals, TIMED_OUT, TOO_LARGE};
 pub(crate) use answer::{Answer, Question, Wanted, decode, encode};
 pub(crate) use catalog::{Catalog, Definition, Definitions, Known, add_definition, not_found};
 pub(crate) use info::write_info;

@@ -5,15 +5,16 @@ use super::member::NO_LEASE;
 use crate::cluster::now_ms;
 use crate::command::{self, Found};
 use crate::resp::{Args, Error, Output, Reply};
-use crate::search::{self, Allowance, Question, Scope};
+use crate::search::{self, Allowance, Question, Scope, Signals};
 use crate::server::{Call, Outcome, Replies, sleep};
 use crate::slot::Rules;
 use crate::state::NodeHandle;
 use crate::task::{spawn_blocking, spawn_local};
 use bytes::Bytes;
+use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// The position of the client's request among the arguments.
@@ -21,6 +22,7 @@ const REQUEST: usize = 3;
 const POLL: Duration = Duration::from_micros(500);
 /// So often a running scan is checked for whether its coordinator still waits.
 const WATCH: Duration = Duration::from_millis(20);
+const SHORT_SCAN_MAX: Duration = Duration::from_millis(50);
 const OUTDATED: Error = Error::new("TRYAGAIN slots or indexes have just changed");
 
 impl Node {
@@ -37,22 +39,36 @@ impl Node {
             (Rc::downgrade(call.replies), args.to_owned(), Instant::now());
         client.connection_state.note_work(true);
         spawn_local(async move {
-            let _turn = node.server.search.scans.acquire().await;
+            let turn = node.server.search.scans.acquire().await;
             let is_awaited = |it: &Replies| it.awaits(place) && !it.has_input_ended;
             let is_gone = || replies.upgrade().is_none_or(|it| !is_awaited(&it.borrow()));
             if is_gone() {
                 return client.kill();
             }
             let (own, began) = (node.clone(), Instant::now());
-            let is_abandoned = Arc::<AtomicBool>::default();
-            let flag = is_abandoned.clone();
-            let mut scan = spawn_blocking(move || (answer(&own, args.args(), arrived, flag), args));
-            let scanned = loop {
-                tokio::select! {
-                    biased;
-                    scanned = &mut scan => break scanned,
-                    () = sleep(WATCH) => is_abandoned.store(is_gone(), Relaxed),
+            let signals = Arc::<Signals>::default();
+            let of_scan = signals.clone();
+            let scan = spawn_blocking(move || (answer(&own, args.args(), arrived, of_scan), args));
+            let watch = async {
+                while !is_gone() {
+                    sleep(WATCH).await;
                 }
+                signals.is_abandoned.store(true, Relaxed);
+                pending().await
+            };
+            let give_way = async {
+                sleep(SHORT_SCAN_MAX).await;
+                signals.is_paused.store(true, Relaxed);
+                drop(turn);
+                let _turn = node.server.search.long_scans.acquire().await;
+                signals.is_paused.store(false, Relaxed);
+                pending().await
+            };
+            let scanned = tokio::select! {
+                biased;
+                scanned = scan => scanned,
+                never = watch => never,
+                never = give_way => never,
             };
             let Ok((result, args)) = scanned else { return client.kill() };
             let (ns, request) = (began.elapsed().as_nanos() as u64, args.args().inner(REQUEST));
@@ -81,7 +97,7 @@ fn answer(
     node: &NodeHandle,
     args: Args<'_>,
     arrived: Instant,
-    is_abandoned: Arc<AtomicBool>,
+    signals: Arc<Signals>,
 ) -> Result<Bytes, Error> {
     let server = &*node.server;
     let (question, request) = (search::decode::<Question>(args.at(2))?, args.inner(REQUEST));
@@ -96,7 +112,7 @@ fn answer(
     let scope =
         Scope { slots: before.slots(), rules, may_read: &may_read, now: server.now_us() / 1000 };
     let deadline = arrived + Duration::from_millis(question.timeout_ms.into());
-    let allowance = Allowance { deadline, bytes: question.bytes_max, is_abandoned };
+    let allowance = Allowance { deadline, bytes: question.bytes_max, signals };
     // Waiting for all locks, as a flush does, would make later transactions wait too.
     let prepared = node.ledger.prepared();
     while !prepared.is_empty() && !prepared.is_disjoint(&node.ledger.prepared()) {

@@ -8,11 +8,12 @@
 use crate::resp::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-pub(crate) const TIMED_OUT: Error =
-    Error::new("ERR Timeout limit was reached: narrow the query, or give it a longer TIMEOUT");
+pub(crate) const TIMED_OUT: Error = Error::new(
+    "ERR Timeout limit was reached: narrow the query, send fewer large queries at once, or set a longer TIMEOUT",
+);
 pub(crate) const ABANDONED: Error = Error::new(
     "ERR the request was stopped, since the client has closed its side of the connection",
 );
@@ -33,25 +34,42 @@ const LARGER_SHARES: usize = 3 * FIRST_SHARES;
 /// At least so many queries can hold a first grant, however small the memory is.
 const QUERIES_MIN: usize = 8;
 
+/// So often a paused scan looks whether it may go on.
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// What another thread tells a scan.
+#[derive(Default)]
+pub(crate) struct Signals {
+    /// Nobody waits for the result any more.
+    pub(crate) is_abandoned: AtomicBool,
+    pub(crate) is_paused: AtomicBool,
+}
+
 #[derive(Clone)]
 pub(crate) struct Allowance {
     pub(crate) deadline: Instant,
     /// What rows may still take.
     pub(crate) bytes: usize,
-    /// Set from another thread when nobody waits for the result any more.
-    pub(crate) is_abandoned: Arc<AtomicBool>,
+    pub(crate) signals: Arc<Signals>,
 }
 
 impl Allowance {
     pub(crate) fn new(deadline: Instant, bytes: usize) -> Self {
-        Allowance { deadline, bytes, is_abandoned: Arc::default() }
+        Allowance { deadline, bytes, signals: Arc::default() }
     }
 
+    /// Waits while the scan is paused.
     pub(crate) fn check_time(&self) -> Result<(), Error> {
-        if self.is_abandoned.load(Relaxed) {
-            return Err(ABANDONED);
+        loop {
+            if self.signals.is_abandoned.load(Relaxed) {
+                return Err(ABANDONED);
+            } else if Instant::now() >= self.deadline {
+                return Err(TIMED_OUT);
+            } else if !self.signals.is_paused.load(Relaxed) {
+                return Ok(());
+            }
+            std::thread::sleep(PAUSE);
         }
-        if Instant::now() < self.deadline { Ok(()) } else { Err(TIMED_OUT) }
     }
 
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), Error> {
@@ -76,7 +94,7 @@ impl Claim {
         Claim { bytes: FIRST_BYTES.min(bytes_max), bytes_max, nodes, shared_bytes }
     }
 
-    pub(crate) fn larger(self) -> Option<Self> {
+    fn larger(self) -> Option<Self> {
         (self.bytes < self.bytes_max)
             .then_some(Claim { bytes: self.bytes_max.min(GROWTH * self.bytes), ..self })
     }
@@ -116,7 +134,7 @@ impl SharedMemory {
     pub(crate) async fn grant(&self, claim: Claim) -> Result<Grant<'_>, Error> {
         let part = if claim.bytes > FIRST_BYTES { &self.larger } else { &self.first };
         let shares = part.acquire_many(claim.shares()).await.map_err(|_| ABANDONED)?;
-        Ok(Grant { memory: self, claim, shares })
+        Ok(Grant { memory: self, claim, expected_bytes: 0, shares })
     }
 }
 
@@ -124,14 +142,23 @@ impl SharedMemory {
 pub(crate) struct Grant<'a> {
     memory: &'a SharedMemory,
     pub(crate) claim: Claim,
+    /// What all rows of the query will take, once that can be estimated.
+    pub(crate) expected_bytes: usize,
     shares: SemaphorePermit<'a>,
 }
 
 impl Grant<'_> {
-    /// Becomes the next larger grant, if that is possible without waiting.
+    /// Returns a larger claim, which suffices if the estimate is right. If many queries grew step by step, each would
+    /// queue again behind all others, and none would finish in time.
+    pub(crate) fn next_claim(&self) -> Option<Claim> {
+        let is_short = |claim: &Claim| claim.total_bytes() < self.expected_bytes;
+        std::iter::successors(self.claim.larger(), |it| it.larger().filter(|_| is_short(it))).last()
+    }
+
+    /// Takes the next claim, if that is possible without waiting.
     pub(crate) fn grow(&mut self) -> Result<(), Error> {
         let (claim, was_first) =
-            (self.claim.larger().ok_or(TOO_LARGE)?, self.claim.bytes <= FIRST_BYTES);
+            (self.next_claim().ok_or(TOO_LARGE)?, self.claim.bytes <= FIRST_BYTES);
         let held = if was_first { 0 } else { self.claim.shares() };
         let more = self.memory.larger.try_acquire_many(claim.shares() - held).or(Err(TOO_LARGE))?;
         if was_first {
@@ -161,5 +188,7 @@ mod tests {
         assert!(small[0].grow().is_err() && grant(first.larger().unwrap()).is_none());
         drop(large);
         assert!(small[0].grow().is_ok() && grant(first).is_some());
+        small[1].expected_bytes = 20 << 20;
+        assert_eq!(small[1].next_claim().unwrap().total_bytes(), 24 << 20);
     }
 }

@@ -102,17 +102,18 @@ struct State {
 
 pub(crate) struct Catalog {
     state: Arc<Mutex<State>>,
-    /// Limits the threads that scan at the same time.
+    /// These limit the threads that scan at the same time. A scan that takes long changes from the first to the second,
+    /// or a few slow queries would hold up all others.
     pub(crate) scans: Semaphore,
+    pub(crate) long_scans: Semaphore,
     /// At a coordinator, for the rows of all queries.
     pub(crate) memory: SharedMemory,
 }
 
 impl Catalog {
     pub(crate) fn new(workers: usize) -> Self {
-        // With only one scan at a time, a slow query would hold up all others.
-        let scans = Semaphore::new(workers.max(4));
-        Catalog { state: Arc::default(), scans, memory: SharedMemory::default() }
+        let [scans, long_scans] = [(); 2].map(|()| Semaphore::new(workers.max(4)));
+        Catalog { state: Arc::default(), scans, long_scans, memory: SharedMemory::default() }
     }
 
     /// Makes these the indexes of the member. With a store, it begins to build the new ones.

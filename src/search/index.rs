@@ -230,7 +230,8 @@ impl Index {
     }
 
     fn lacks_memory(&self) -> bool {
-        self.store.budget.excess(0) > self.store.budget.limit() / EXCESS_PART
+        // Only writes evict keys to restore the reserve of compression, so building must not wait for that.
+        self.store.budget.overrun() > self.store.budget.limit() / EXCESS_PART
     }
 
     fn take_marks(&self, writer: &mut Writer, now: u64) {

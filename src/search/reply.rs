@@ -52,6 +52,12 @@ impl Results {
         self.rows.iter().map(Row::bytes).sum()
     }
 
+    /// Estimates [`Results::bytes`] for the time when all rows have content, from those that have it here or in `more`.
+    pub(crate) fn expected_bytes(&self, more: &Answer) -> usize {
+        let whole = || self.rows.iter().chain(&more.rows).filter(|row| !row.lacks_content);
+        whole().map(Row::bytes).sum::<usize>() / whole().count().max(1) * self.rows.len()
+    }
+
     /// Returns the keys of the first `count` rows that lack their content.
     pub(crate) fn lacking(&self, count: usize) -> Vec<Key> {
         let rows = self.rows.iter().filter(|row| row.lacks_content);

@@ -74,7 +74,13 @@ impl SortKey {
 
 impl Ord for SortKey {
     fn cmp(&self, other: &Self) -> Ordering {
+        // A sum of no numbers is NaN, and must not lead a list of the largest sums.
+        let is_nan = |it: &Value| matches!(it, Value::Number(number) if number.is_nan());
         let order = match (&self.value, &other.value) {
+            (a, b) if is_nan(a) || is_nan(b) => {
+                let lateness = |it: &Value| (matches!(it, Value::Null), is_nan(it));
+                return lateness(a).cmp(&lateness(b));
+            }
             // Adding zero makes -0 equal to 0.
             (Value::Number(a), Value::Number(b)) => (a + 0.0).total_cmp(&(b + 0.0)),
             (Value::Text(a), Value::Text(b)) => a.cmp(b),

@@ -178,7 +178,7 @@ impl Budget {
     }
 
     /// Returns by how many bytes memory exceeds the limit itself, with the reserve.
-    pub(super) fn overrun(&self) -> u64 {
+    pub(crate) fn overrun(&self) -> u64 {
         self.excess(0).saturating_sub(self.reserve.load(Relaxed))
     }
 

@@ -49,6 +49,10 @@ fn documents() {
             "FT.AGGREGATE i tea SCORER TFIDF LOAD 1 @__key APPLY 1+@n/2 AS m FILTER @m<2",
             "[1 [__key b n 1 m 1.5]]",
         ),
+        (
+            "FT.AGGREGATE i * GROUPBY 1 @g REDUCE SUM 1 @n AS s SORTBY 2 @s DESC LIMIT 2 1",
+            "[3 [g nil s nan]]",
+        ),
         ("FT.DROPINDEX i", "OK"),
         ("FT.CREATE i ON JSON SCHEMA $.n NUMERIC", "OK"),
         ("FT.SEARCH i * LIMIT 0 0", "[3]"),
@@ -87,6 +91,10 @@ fn queries_and_schemas_as_people_type_them() {
         ("FT.CREATE j ON JSON SCHEMA $.g AS g TAG", "OK"),
         (r#"JSON.MSET a $ '{"n":100}' b $ '{"n":9}' c $ '{"n":10}'"#, "OK"),
         ("FT.AGGREGATE j * LOAD 3 $.n AS n SORTBY 2 @n ASC", "[3 [n 9] [n 10] [n 100]]"),
+        (
+            "FT.AGGREGATE i tea LOAD 1 weight APPLY 1+@weight^2%5 AS a APPLY !@a==3 AS b",
+            "[1 [weight 3 a 5 b 1]]",
+        ),
     ] {
         assert_eq!(flat(&conn.cmd(line)), expected, "{line}");
     }

@@ -116,8 +116,8 @@ def steps(rng, is_json, order):
     """Returns the arguments of FT.AGGREGATE after the query."""
     x, direction = "$.x AS x" if is_json else "x AS x", rng.choice(["ASC", "DESC"])
     page = rng.choice(["MAX 4", "LIMIT 2 3", "MAX 30"])
-    reducer = f"REDUCE {rng.choice(['MIN', 'MAX', 'SUM', 'AVG'])} 1 @{rng.choice([order, 'weight', 'x'])} AS m"
-    condition = rng.choice(["@x>9", "@x<=10&&@weight!=9", "@x==100||!(@id<20)", "@x>'9'", "@x+1>@weight"])
+    reducer = f"REDUCE {rng.choice(['MIN', 'MAX', 'SUM', 'AVG'])} 1 @{rng.choice([order, 'weight', 'x', 'limit'])} AS m"
+    condition = rng.choice(["@x>9", "@x<=10&&@weight!=9", "@x==100||!(@id<20)", "@x>'9'", "@x+1>@weight", "!@id%3==1", "@id^2>99"])
     return rng.choice([
         f"LOAD 4 {x} id SORTBY 4 @x {direction} @id ASC {page}",
         f"LOAD 5 {x} id weight FILTER {condition} SORTBY 2 @id {direction} {page}",
@@ -229,6 +229,8 @@ def excuse(servers, definition, words, replies):
     text = words[2].replace("$word", words[-1])
     if known := next((name for name, pattern in KNOWN.items() if re.search(pattern, text)), None):
         return known
+    if "@limit" in words and "REDUCE" in words:
+        return "Larder reduces missing numbers as Redis 8 does"
     if "VERBATIM" not in words and ("NOSTEM" in definition or re.search("-|KNN", words[2])):
         verbatim = [*words[:3], "VERBATIM", *words[3:]]
         if excuse(servers, definition, verbatim, [raw_reply(server, encoded(verbatim)) for server in servers]):

@@ -9,7 +9,9 @@ use std::cmp::Ordering;
 
 /// The binary operators, from those that bind least.
 const LEVELS: [&[&str]; 5] =
-    [&["||"], &["&&"], &["==", "!=", "<=", ">=", "<", ">"], &["+", "-"], &["*", "/"]];
+    [&["||"], &["&&"], &["==", "!=", "<=", ">=", "<", ">"], &["+", "-"], &["*", "/", "%"]];
+/// `!` applies to a whole comparison. `^` binds most, and from right to left.
+const NEGATED_LEVEL: usize = 2;
 
 pub(crate) enum Expression {
     Literal(Value),
@@ -35,7 +37,7 @@ impl Expression {
         let at = &mut Cursor::new(text)?;
         let expression = Self::chain(at, &LEVELS, use_field)?;
         if at.peek().is_some() {
-            Err(at.error("expected one of + - * / == != < <= > >= && ||"))
+            Err(at.error("expected one of + - * / % ^ == != < <= > >= && ||"))
         } else {
             Ok(expression)
         }
@@ -56,11 +58,11 @@ impl Expression {
 
     fn operand(at: &mut Cursor<'_>, use_field: UseField<'_>) -> Result<Self, Error> {
         at.descend()?;
-        let operand = if at.take("(") {
+        let mut operand = if at.take("(") {
             let inner = Self::chain(at, &LEVELS, use_field)?;
             at.expect(")").map(|()| inner)?
         } else if at.take("!") {
-            Expression::Not(Box::new(Self::operand(at, use_field)?))
+            Expression::Not(Box::new(Self::chain(at, &LEVELS[NEGATED_LEVEL..], use_field)?))
         } else if at.take("@") {
             let name = String::from_utf8_lossy(&at.word("the name of a field")?).into_owned();
             use_field(&name).map(|()| Expression::Field(name))?
@@ -69,6 +71,10 @@ impl Expression {
         } else {
             Expression::Literal(Value::Number(number(at)?))
         };
+        if at.take("^") {
+            let rest = vec![Operation { operator: "^", operand: Self::operand(at, use_field)? }];
+            operand = Expression::Chain { first: Box::new(operand), rest };
+        }
         at.ascend();
         Ok(operand)
     }
@@ -141,6 +147,8 @@ impl Operation {
             "+" => calculate(|a, b| a + b),
             "-" => calculate(|a, b| a - b),
             "*" => calculate(|a, b| a * b),
+            "%" => calculate(|a, b| a % b),
+            "^" => calculate(f64::powf),
             _ => calculate(|a, b| a / b),
         }
     }

@@ -112,6 +112,35 @@ fn three_servers_end_a_query_with_its_client() {
 }
 
 #[test]
+fn many_slow_queries_let_a_quick_one_pass() {
+    let server = Server::lone(&["--workers", "1"]);
+    let conn = &mut server.conn();
+    run(conn, CREATE);
+    fill(conn, 0..5000);
+    assert_eq!(count(conn), 5000);
+    let mut slow = Vec::from_iter((0..6).map(|_| server.conn()));
+    slow.iter_mut().for_each(|it| it.send(&slow_search(60_000)));
+    assert_eq!(slow[5].try_read(Duration::from_secs(2)), None);
+    assert_eq!(found(conn, "@g:{g7}"), ["k7"]);
+    assert!(slow.iter_mut().all(|it| it.try_read(Duration::from_millis(1)).is_none()));
+}
+
+#[test]
+fn a_new_index_evicts_compressed_keys() {
+    let server = Server::lone(&["--maxmemory", "4mb"]);
+    let (conn, mut numbers) = (&mut server.conn(), 0..);
+    run(conn, CREATE);
+    while info(conn, "evicted_keys") < 1000 {
+        let line = |it| format!("HSET k{it} n {it} t 'cold u{it}' x {}", "y".repeat(700));
+        let lines = Vec::from_iter(numbers.by_ref().take(500).map(line));
+        conn.send_all(&lines);
+        lines.iter().for_each(|_| _ = conn.read().int());
+    }
+    run(conn, &CREATE.replace(" i ", " j "));
+    assert!(run(conn, "FT.SEARCH j * LIMIT 0 0 TIMEOUT 0").items()[0].int() > 1000);
+}
+
+#[test]
 fn three_full_servers_keep_documents_filters_and_an_index_through_a_failover() {
     const HOT: usize = 20;
     let site = Site::new();

@@ -112,7 +112,7 @@ impl Inquiry<'_> {
                 self.in_time(self.task.server().search.memory.grant(claim.get())).await?;
             match attempt(&mut grant).await {
                 Err(error) if error == search::TOO_LARGE => {
-                    claim.set(grant.claim.larger().ok_or(error)?)
+                    claim.set(grant.next_claim().ok_or(error)?)
                 }
                 result => return result,
             }
@@ -204,6 +204,7 @@ impl Inquiry<'_> {
     ) -> Result<Results, Error> {
         let answer = self.ask(wanted, grant.claim.left_after(results.bytes())).await?;
         if answer.is_cut {
+            grant.expected_bytes = results.expected_bytes(&answer);
             grant.grow()?;
         }
         let (request, mut allowance) = (request.clone(), self.allowance(grant));
