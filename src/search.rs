@@ -20,6 +20,7 @@ mod catalog;
 mod column;
 mod index;
 mod info;
+mod loading;
 mod matching;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod model;

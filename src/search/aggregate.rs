@@ -10,7 +10,7 @@ mod groups;
 pub(super) use groups::{Group, Groups};
 
 use super::allowance::Allowance;
-use super::answer::Row;
+use super::rows::Row;
 use super::value::{Named, SortKey, value_of};
 use super::words::{Words, invalid, name_of, shown};
 use crate::resp::Error;

@@ -2,7 +2,7 @@
 
 use super::aggregate::Group;
 use super::matching::Corpus;
-use super::value::{Named, SortKey};
+use super::rows::Row;
 use super::words::invalid;
 use crate::resp::Error;
 use crate::slot::SLOTS;
@@ -41,36 +41,6 @@ pub(crate) enum Wanted {
         corpus: Option<Corpus>,
         keys: Vec<Key>,
     },
-}
-
-/// A match, or a group of FT.AGGREGATE.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct Row {
-    #[serde(with = "serde_bytes")]
-    pub(super) key: Vec<u8>,
-    /// Decides which rows a node sends: the distance for KNN, and otherwise the same as `order`.
-    pub(super) rank: SortKey,
-    pub(super) order: SortKey,
-    pub(super) score: f64,
-    pub(super) fields: Vec<Named>,
-    /// It has only the fields that the steps of FT.AGGREGATE use.
-    #[serde(default)]
-    pub(super) lacks_content: bool,
-}
-
-impl Row {
-    /// Returns whether it has the place of an earlier row of its key, which lacks its content.
-    pub(super) fn ranks_like(&self, earlier: &Row) -> bool {
-        let has = |field: &Named| self.fields.iter().any(|it| it == field);
-        self.rank == earlier.rank && self.order == earlier.order && earlier.fields.iter().all(has)
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        size_of::<Row>()
-            + self.key.len()
-            + self.order.value.bytes()
-            + self.fields.iter().map(Named::bytes).sum::<usize>()
-    }
 }
 
 /// A key that cannot be indexed.

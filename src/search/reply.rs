@@ -4,8 +4,9 @@
 //! the content that these still lack.
 
 use super::allowance::Allowance;
-use super::answer::{Answer, Key, Row};
+use super::answer::{Answer, Key};
 use super::request::Request;
+use super::rows::Row;
 use super::value::Named;
 use crate::resp::{Error, Proto, Reply};
 use std::collections::HashMap;

@@ -1,9 +1,9 @@
 //! The arguments of FT.SEARCH and FT.AGGREGATE. The coordinator and each node parse them alike.
 
 use super::aggregate::{Pipeline, Share, unknown_property};
-use super::answer::Row;
 use super::column::{Column, Origin};
 use super::query::{self, Filter, Query, Settings};
+use super::rows::Row;
 use super::schema::{FieldKind, Flag, Schema};
 use super::source::{Identifier, KeyType};
 use super::words::{Words, invalid, shown, unsupported};

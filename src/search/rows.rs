@@ -1,11 +1,41 @@
-//! Keeps the first rows of a result while a scan finds them in any order.
+//! The rows of a result, and how a scan keeps the first ones while it finds them in any order.
 
 use super::allowance::Allowance;
-use super::answer::Row;
-use super::value::SortKey;
+use super::value::{Named, SortKey};
 use crate::resp::Error;
+use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
+
+/// A match, or a group of FT.AGGREGATE.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Row {
+    #[serde(with = "serde_bytes")]
+    pub(super) key: Vec<u8>,
+    /// Decides which rows a node sends: the distance for KNN, and otherwise the same as `order`.
+    pub(super) rank: SortKey,
+    pub(super) order: SortKey,
+    pub(super) score: f64,
+    pub(super) fields: Vec<Named>,
+    /// It has only the fields that the steps of FT.AGGREGATE use.
+    #[serde(default)]
+    pub(super) lacks_content: bool,
+}
+
+impl Row {
+    /// Returns whether it has the place of an earlier row of its key, which lacks its content.
+    pub(super) fn ranks_like(&self, earlier: &Row) -> bool {
+        let has = |field: &Named| self.fields.iter().any(|it| it == field);
+        self.rank == earlier.rank && self.order == earlier.order && earlier.fields.iter().all(has)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Row>()
+            + self.key.len()
+            + self.order.value.bytes()
+            + self.fields.iter().map(Named::bytes).sum::<usize>()
+    }
+}
 
 /// The place of a row among the results. Rows of equal rank go by their keys, so that pages fit together.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

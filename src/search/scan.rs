@@ -6,15 +6,16 @@
 
 use super::aggregate::{Groups, Share};
 use super::allowance::{Allowance, TOO_LARGE};
-use super::answer::{Answer, Failure, Key, Row, Wanted};
-use super::column::{Match, Origin};
+use super::answer::{Answer, Failure, Key, Wanted};
+use super::column::Origin;
 use super::index::{Index, Status};
+use super::loading::Match;
 use super::matching::Corpus;
 use super::postings::Selector;
 use super::query::{Filter, Query};
 use super::record::Record;
 use super::request::Request;
-use super::rows::{FirstRows, Place};
+use super::rows::{FirstRows, Place, Row};
 use super::schema::FieldKind;
 use super::table::{Candidates, Entry, Table, ones};
 use super::value::{SortKey, Value};
