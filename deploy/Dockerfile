@@ -14,7 +14,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
     rm -rf /var/lib/apt/lists/*
 RUN install -d -o 10001 -g 10001 /data
 COPY deploy/entrypoint /usr/local/bin/entrypoint
-RUN ln -s entrypoint /usr/local/bin/redis-server
+RUN ln -s entrypoint /usr/local/bin/redis-server && ln -s entrypoint /usr/local/bin/valkey-server
 COPY --from=build /source/target/dist/larder /usr/local/bin/larder
 # Not root: Kubernetes with runAsNonRoot, and Compose without capabilities, could not start the image.
 USER 10001:10001

@@ -102,6 +102,15 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} keeps keys locked until it hears from another node: see `larder cluster status`"
+      - alert: LarderExemptKeysNearCeiling
+        expr: larder_exempt_memory_bytes / (larder_exempt_ceiling_bytes > 0) >= 0.75
+        for: 1m
+        annotations:
+          summary: "exempt keys at {{ $labels.instance }} are near the ceiling at which their writes are refused: raise maxmemory"
+      - alert: LarderQueueEvicted
+        expr: increase(larder_evicted_queues_total[15m]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} has evicted a queue with its jobs: `larder stats` names the rule that keeps it"
       - alert: LarderHitRatioLow
         expr: |
           sum(rate(larder_keyspace_hits_total[10m]))

@@ -46,8 +46,9 @@ pub(crate) use admin::config::{
     adopt_setting, changes as config_changes, is_own as is_own_parameter, reconfigure,
     reconfigure_process,
 };
+pub(crate) use admin::hotkeys::COUNT_FIELD as HOTKEYS_COUNT_FIELD;
 pub(crate) use admin::latency::no_samples;
-pub(crate) use admin::leaving::{Caches, needs_authority, remove_node};
+pub(crate) use admin::leaving::{Memory, needs_authority, remove_node};
 pub(crate) use admin::metadata::{NOT_UPGRADED, Undo, edit as metadata_edit};
 pub(crate) use admin::saving::can_save;
 pub(crate) use admin::slowlog::wanted as slowlog_wanted;
@@ -69,7 +70,7 @@ pub(crate) use pubsub::hand_back;
 pub(crate) use purge::PurgeOptions;
 pub(crate) use replay::Replay;
 pub(crate) use replicas::{Copies, NO_LOG, ReplicaWait, has_standby_log, is_logging};
-pub(crate) use room::{adds_elements, freed_bytes, make_room, stored_bytes};
+pub(crate) use room::{adds_elements, freed_bytes, grows_exempt_keys, make_room, stored_bytes};
 pub use row::{
     Burst, Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs,
     Start, Wait, Waits, Walk,
@@ -85,7 +86,8 @@ pub(crate) use tracking::watch_link;
 pub(crate) use transactions::NO_PARTS;
 pub(crate) use types::elements::scan_cursor;
 pub(crate) use types::sort::lookup as sort_lookup;
-pub(crate) use types::streams::{entry_after, group_name, settle, stream_id};
+pub(crate) use types::streams::claiming::{CLAIM_POLL, may_claim};
+pub(crate) use types::streams::{claimed_after, entry_after, group_name, settle, stream_id};
 pub(crate) use users::acl_change;
 pub(crate) use users::{configured_users, password_change};
 pub(crate) use walk::scan_bytes_max;

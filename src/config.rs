@@ -34,7 +34,7 @@ use value::Value;
 
 use crate::acl;
 use crate::store::usage::{Separator, Settings};
-use crate::store::{Classes, Policy, Store};
+use crate::store::{Classes, Exemptions, Policy, Store, ceiling_of};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -48,6 +48,34 @@ pub(crate) const LOG_NEEDS_LEVEL: &str =
 /// Returns whether a value turns the log on.
 pub(crate) fn asks_for_log(param: &Param, text: &str) -> bool {
     Setting::Appendonly.is(param) && text.eq_ignore_ascii_case("yes")
+}
+
+/// Why a rule for exempt keys is refused in an upgraded cluster.
+pub(crate) const EXEMPTIONS_NEED_LEVEL: &str = "servers of an earlier release would evict these keys: upgrade all of them, \
+    and run `larder cluster upgrade` first";
+
+/// The memory of a node's exempt keys and its `maxmemory`, in bytes.
+#[derive(Clone, Copy)]
+pub(crate) struct ExemptUse {
+    pub(crate) bytes: u64,
+    pub(crate) limit: u64,
+}
+
+impl ExemptUse {
+    /// Refuses a lower `maxmemory` under which the exempt keys would exceed their ceiling.
+    pub(crate) fn check_limit(self, param: &Param, text: &str) -> Result<(), String> {
+        let new = Setting::Maxmemory.is(param).then(|| parse_size(text)).flatten().unwrap_or(0);
+        let is_lower = new != 0 && (self.limit == 0 || new < self.limit);
+        if !is_lower || self.bytes <= ceiling_of(new) {
+            return Ok(());
+        }
+        let least = (self.bytes / 7 * 8).next_multiple_of(1 << 20);
+        Err(format!(
+            "a server has exempt keys that need a maxmemory of {}: delete some of them, add a server, or remove the \
+             rule from noevict-prefixes or noevict-databases",
+            format_size(least)
+        ))
+    }
 }
 
 /// A larger `maxmemory` is reduced to this, a petabyte.
@@ -116,6 +144,10 @@ impl Config {
         let budget = &store.budget;
         let policy = self.choice_of::<Policy>(Setting::MaxmemoryPolicy);
         let before = (budget.limit(), budget.policy());
+        // First, so that a lower limit in the same request evicts none of these keys.
+        let [prefixes, databases] =
+            [Setting::NoevictPrefixes, Setting::NoevictDatabases].map(|id| self.text_of(id));
+        budget.set_exemptions(Exemptions::new(&prefixes, &databases));
         budget.configure(self.number_of(Setting::Maxmemory).min(MAXMEMORY_MOST), policy);
         if before != (budget.limit(), budget.policy()) {
             // Reads with the old memory or policy say nothing about the new one.

@@ -1,8 +1,9 @@
 //! The format of values in DUMP and RESTORE: that of Redis's snapshots, followed by a version and a checksum.
 //!
-//! redis-server 7.0 and later can read the payloads that are written here; those of hashes with fields that expire need
-//! 7.4. All encodings of redis-server up to 8.10 and of Valkey up to 9.2 can be read. Payloads are untrusted: reading
-//! one takes no more memory than its content can need, including compressed strings.
+//! redis-server 7.0 and later can read the payloads that are written here. Those of hashes with fields that expire need
+//! 7.4, and those of streams with released entries 8.8. The encodings of redis-server up to 8.12 and of Valkey up to 9.2
+//! can be read. Payloads are untrusted: reading one takes no more memory than its content can need, including compressed
+//! strings.
 
 pub(crate) mod aof;
 mod compat;
@@ -45,8 +46,12 @@ use read::Reader;
 const VERSION: u16 = 10;
 /// The version of redis-server 7.4, for what 7.0 cannot express. Earlier releases of Larder read no later one.
 const VERSION_7_4: u16 = 12;
-/// The latest version of redis-server that can be read: that of 8.10.
-const VERSION_MAX: u16 = 15;
+/// The version of redis-server 8.8, for streams with released entries.
+const VERSION_8_8: u16 = 14;
+/// The version of redis-server 8.10, since which it replicates HIMPORT as a RESTORE without a checksum.
+const VERSION_8_10: u16 = 15;
+/// The latest version of redis-server that can be read: that of 8.12.
+const VERSION_MAX: u16 = 17;
 /// The versions of Valkey 9.0 and 9.2, which number the encodings after [`kind::STREAM_3`] in their own way.
 const VERSIONS_VALKEY: [u16; 2] = [80, 81];
 
@@ -89,7 +94,8 @@ pub(crate) fn encode_as(value: ValueRef<'_>, format: StreamFormat) -> Vec<u8> {
         return encode_plain(value);
     };
     let mut out = Vec::new();
-    streams::write_spilling(&mut out, stream, (kind::STREAM_2, format), &mut |_| {});
+    let kind = streams::kind_of(stream, kind::STREAM_2);
+    streams::write_spilling(&mut out, stream, (kind, format), &mut |_| {});
     with_footer(out)
 }
 
@@ -100,14 +106,19 @@ pub(crate) fn encode_for_node(value: ValueRef<'_>) -> Vec<u8> {
         return encode_plain(value);
     };
     let mut out = Vec::new();
-    streams::write(&mut out, stream, kind::STREAM_3);
+    let kind = streams::kind_of(stream, kind::STREAM_3);
+    streams::write_spilling(&mut out, stream, (kind, StreamFormat::Old), &mut |_| {});
     with_footer(out)
 }
 
 /// Appends the version and the checksum to an encoded value.
 fn with_footer(mut out: Vec<u8>) -> Vec<u8> {
-    let is_new = matches!(out.first(), Some(&(kind::HASH_EXPIRING | kind::STREAM_3)));
-    out.extend_from_slice(&if is_new { VERSION_7_4 } else { VERSION }.to_le_bytes());
+    let version = match out.first() {
+        Some(&(kind::HASH_EXPIRING | kind::STREAM_3)) => VERSION_7_4,
+        Some(&kind::STREAM_5) => VERSION_8_8,
+        _ => VERSION,
+    };
+    out.extend_from_slice(&version.to_le_bytes());
     let checksum = CRC.checksum(&out);
     out.extend_from_slice(&checksum.to_le_bytes());
     out
@@ -164,8 +175,7 @@ fn content(payload: &[u8]) -> Option<(&[u8], u16)> {
     let (content, version) = signed.split_last_chunk::<2>()?;
     let version = u16::from_le_bytes(*version);
     let is_known = version <= VERSION_MAX || VERSIONS_VALKEY.contains(&version);
-    // Redis 8.10 replicates HIMPORT as a RESTORE without a checksum.
-    let is_unchecked = version == 15 && *checksum == [0; 8];
+    let is_unchecked = (VERSION_8_10..=VERSION_MAX).contains(&version) && *checksum == [0; 8];
     (is_known && (is_unchecked || CRC.checksum(signed) == u64::from_le_bytes(*checksum)))
         .then_some((content, version))
 }

@@ -45,6 +45,10 @@ pub(crate) enum Feature {
     StagedQueries,
     /// A field of an index may be named like an option of the field before it.
     FieldsNamedLikeOptions,
+    /// All nodes keep the keys that `noevict-prefixes` and `noevict-databases` name.
+    Exemptions,
+    /// Journals may have XNACK and the option CLAIM of XREADGROUP, and streams may have released entries.
+    ReleasedEntries,
 }
 
 impl Feature {
@@ -58,7 +62,7 @@ impl Feature {
             CompletionRecords | VoterPlacement | SparseRegistry => 3,
             Documents | BloomFilters | Search => 3,
             Batches | MessageBacklogs | RecordedUses => 4,
-            StagedQueries | FieldsNamedLikeOptions => 4,
+            StagedQueries | FieldsNamedLikeOptions | Exemptions | ReleasedEntries => 4,
         }
     }
 

@@ -1,6 +1,7 @@
 //! What a server reports about itself: INFO, its report, and the diagnoses of LATENCY DOCTOR and MEMORY DOCTOR.
 
 pub mod doctor;
+pub(crate) mod exempt;
 pub mod info;
 pub(crate) mod keys;
 mod own;

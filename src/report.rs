@@ -5,6 +5,7 @@
 
 mod compat;
 mod compression;
+mod exempt;
 mod indexes;
 mod interval;
 mod merge;
@@ -14,6 +15,7 @@ mod transactions;
 
 pub use compat::*;
 pub(crate) use compression::{PrefixSavings, Savings};
+pub(crate) use exempt::Exempt;
 pub(crate) use indexes::IndexReport;
 pub(crate) use interval::Interval;
 pub(crate) use merge::NodeStatistics;
@@ -48,6 +50,7 @@ pub const SECTIONS: &[(&str, &str)] = &[
     ("leases", "the leases of LEASEGET, and how they ended"),
     ("compression", "the memory that compression saves, also by key prefix"),
     ("indexes", "the keys and the memory of each search index"),
+    ("exempt", "the keys that are never evicted, and the queues that were evicted"),
 ];
 
 /// Number of prefixes reported: those with most memory, and as many of the most used.
@@ -96,6 +99,7 @@ pub(crate) struct Statistics {
     pub(crate) leases: FillStats,
     pub(crate) compression: Savings,
     pub(crate) indexes: Vec<IndexReport>,
+    pub(crate) exempt: Exempt,
 }
 
 /// The server that replies.

@@ -49,6 +49,8 @@ pub(crate) use request::{Request, TIMEOUT_DEFAULT};
 pub(crate) use scan::{Scope, answer};
 pub(crate) use schema::Schema;
 
+/// As in Redis, only the keys of this database are indexed.
+const DB: u8 = 0;
 /// The names under which RDB files of Redis have indexes and the dictionaries for spelling, and those of Valkey indexes.
 pub(crate) const RDB_MODULES: [&str; 3] = ["ft_index0", "scdtype00", "Vk-Search"];
 pub(crate) const NOT_IN_FILES: &str = "Search indexes are not read from a file: run FT.CREATE again, or import from the running server.";

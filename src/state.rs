@@ -10,6 +10,7 @@ mod compat;
 mod completions;
 pub(crate) mod durability;
 pub(crate) mod fields;
+pub(crate) mod hotkeys;
 mod intake;
 mod leases;
 mod lifecycle;
@@ -157,6 +158,8 @@ pub struct Server {
     pub stats: Stats,
     /// Slow commands, on a node.
     pub slowlog: SlowLog,
+    /// The recording of HOTKEYS, on a node.
+    pub(crate) hotkeys: hotkeys::Recorder,
     /// Slow events, on a node.
     pub events: Events,
     /// When it started.
@@ -245,6 +248,7 @@ impl Server {
             coordinators: Coordinators::default(),
             stats,
             slowlog: SlowLog::default(),
+            hotkeys: hotkeys::Recorder::default(),
             events: Events::default(),
             started: Instant::now(),
             wall: WallClock::new(),

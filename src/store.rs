@@ -20,6 +20,7 @@ mod entry;
 mod error;
 mod events;
 mod eviction;
+mod exemptions;
 mod fills;
 mod hash;
 mod hidden;
@@ -33,6 +34,7 @@ mod names;
 mod object;
 mod partition;
 mod pool;
+mod queues;
 mod reaper;
 mod reclaim;
 mod shard;
@@ -63,6 +65,7 @@ pub(crate) use events::Interest;
 pub use events::{Classes, Events, Listener};
 pub use eviction::ages::Ages;
 pub use eviction::policy::Policy;
+pub(crate) use exemptions::{Exemptions, ceiling_of};
 pub(crate) use fills::{FillLease, FillStats, Fills};
 pub(crate) use journal::feed::Feed;
 pub(crate) use journal::horizon::Hold;
@@ -76,6 +79,7 @@ pub(crate) use names::{Affected, Bulk, Names};
 pub(crate) use object::AnyObject;
 pub use partition::{DATABASES, SHARDS};
 pub(crate) use partition::{DATABASES_MAX, DbSet, databases};
+pub(crate) use queues::EvictedQueues;
 use shard::Common;
 pub use shard::{DbStats, PrefetchStage, Shard, ShardStats};
 pub use sweep::{ScanCursor, Sweep};
@@ -278,6 +282,11 @@ impl Store {
     /// a hidden key still find it.
     pub fn hide(&self, slots: &SlotSet) {
         self.events.hidden.set(slots);
+    }
+
+    /// Notes that a client waits for the elements of a key. See `store/queues.rs`.
+    pub(crate) fn note_wait(&self, db: u8, name: &[u8]) {
+        self.usage.queues.note_wait(usage::Key { db, name, hash: self.hash(name) });
     }
 
     /// Marks all watched keys (WATCH) as changed.

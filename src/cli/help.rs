@@ -1,8 +1,7 @@
 //! The layout of `-h` and `--help`: the group of each parameter, and which ones the short screen shows.
 
 use super::variables;
-use crate::cluster::migration::colocation;
-use crate::config::{Param, ROWS, Row, Scope};
+use crate::config::{Param, ROWS, Row, Scope, Trait};
 use clap::{Arg, ArgAction};
 
 pub(super) const CLUSTER: &str = "Cluster";
@@ -42,7 +41,7 @@ pub(super) fn params(scopes: &[Scope]) -> Vec<Arg> {
         }
         args.push(
             arg.value_name(row.value_name)
-                .action(if row.param.name == colocation::NAME {
+                .action(if row.param.has(Trait::AddsUp) {
                     ArgAction::Append
                 } else {
                     ArgAction::Set

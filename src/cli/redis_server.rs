@@ -1,13 +1,16 @@
-//! What scripts expect of a program called redis-server. Through a link of that name, Larder runs `larder server`.
+//! What scripts expect of a program called redis-server. Through a link of that name or valkey-server, Larder runs `larder server`.
 
-use crate::resp::REDIS_VERSION;
+use super::variables;
+use crate::config::Setting;
 use clap::Command;
+use clap::error::ErrorKind;
 use std::ffi::OsString;
 use std::path::Path;
 
-/// Returns whether the process was started under that name.
+/// Returns whether the process was started under one of those names.
 pub(super) fn is_own_name() -> bool {
-    std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("redis-server"))
+    let program = std::env::args_os().next().unwrap_or_default();
+    ["redis-server", "valkey-server"].iter().any(|name| Path::new(&program).ends_with(name))
 }
 
 /// Returns the command line of the process, as one of `larder`.
@@ -22,12 +25,24 @@ pub(super) fn command_line() -> Vec<OsString> {
 /// Answers `larder server --version` and `-v` in the form of Redis, since scripts take the first number for the version of
 /// Redis. The answer is an error of clap, as for `larder --version`.
 pub(super) fn answer_version(line: &[OsString]) -> clap::error::Result<()> {
-    if !matches!(line, [_, role, flag, ..] if role == "server" && (flag == "--version" || flag == "-v"))
-    {
-        return Ok(());
-    }
+    let (param, is_asked) = (Setting::RedisVersion.param(), |it| it == "--version" || it == "-v");
+    let flag = format!("--{}", param.name);
+    let given = match line {
+        [_, role, ..] if role != "server" => return Ok(()),
+        [_, _, name, value, last] | [_, _, last, name, value]
+            if *name == *flag && is_asked(last) =>
+        {
+            Some(value.clone())
+        }
+        [_, _, first, ..] if is_asked(first) => std::env::var_os(variables::name_of(param.name)),
+        _ => return Ok(()),
+    };
+    let given = given.map_or(param.default.into(), |it| it.to_string_lossy().into_owned());
+    let redis_version = param.normalize(given.trim()).map_err(|reason| {
+        clap::Error::raw(ErrorKind::InvalidValue, format!("{flag} {given:?}: {reason}\n"))
+    })?;
     let version = format!(
-        "v={REDIS_VERSION} sha=00000000:0 malloc=jemalloc bits={} build=0 larder={}",
+        "v={redis_version} sha=00000000:0 malloc=jemalloc bits={} build=0 larder={}",
         usize::BITS,
         env!("RELEASE")
     );

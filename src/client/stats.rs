@@ -1,6 +1,7 @@
 //! `larder stats`: readable statistics of a node, a coordinator or any redis-server.
 
 mod compression;
+mod exempt;
 mod fills;
 mod gauge;
 mod indexes;
@@ -98,7 +99,8 @@ fn once(mut connection: Connection, view: &Selection) -> Result<()> {
 fn extras(answer: &source::Answer, terminal: Terminal) -> String {
     let all = answer.report.standbys.as_ref();
     let standbys = all.map(|all| paint::text(standbys::lines(all, terminal.width), terminal));
-    compression::text(answer, terminal)
+    exempt::text(answer, terminal)
+        + &compression::text(answer, terminal)
         + &indexes::text(answer, terminal)
         + &fills::text(answer, terminal)
         + &standbys.unwrap_or_default()

@@ -24,6 +24,7 @@ use crate::collections::relocate::{Cursor, Relocate};
 pub use block::{Entry, Fields};
 pub use delivery::{Claim, Claimed, GroupMut};
 use group::Group;
+pub(crate) use group::Reclaimed;
 pub use group::{ConsumerInfo, GroupRef, Pending};
 pub use id::Id;
 pub use log::{BlockLimits, Keep, Log, NewId, NotAdded, NotSet};
@@ -76,6 +77,11 @@ impl Stream {
     /// Returns the number of groups.
     pub fn groups_len(&self) -> usize {
         self.groups.len()
+    }
+
+    /// Returns whether a group has pending entries that are released. Earlier formats cannot express those.
+    pub(crate) fn has_released(&self) -> bool {
+        self.groups().any(|group| group.released_len() > 0)
     }
 
     /// Returns a reference to a group.

@@ -128,6 +128,8 @@ pub(crate) enum Action {
     PutPiece,
     /// Claims entries of a stream, at a time of delivery that the request may name.
     Claim,
+    /// Ends or reports the recording of hot keys, which some nodes may lack.
+    HotKeys,
     /// Runs a script, and undoes it if it needs other nodes.
     TryScript,
     /// Begins or ends subscriptions of this kind.

@@ -6,8 +6,9 @@ use super::options::{has_one_db, int, selectable};
 use super::{Context, PredictedSession};
 use crate::acl::DEFAULT;
 use crate::cluster::INTERNAL_USER;
+use crate::config::Setting;
 use crate::inspect::replication::is_standby;
-use crate::resp::{Args, Error, Proto, REDIS_VERSION, Reply};
+use crate::resp::{Args, Error, Proto, Reply};
 use crate::state::{DENIED, Server};
 
 pub(super) const WRONGPASS: Error =
@@ -230,7 +231,8 @@ pub(super) fn hello(
     cx.session.set_proto(proto);
     reply.proto = proto;
     reply.map(7 - usize::from(cx.server.is_sentinel()));
-    for (field, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
+    let version = cx.server.config.text_of(Setting::RedisVersion);
+    for (field, value) in [("server", "redis"), ("version", &version)] {
         reply.bulk(field.as_bytes());
         reply.bulk(value.as_bytes());
     }

@@ -142,7 +142,7 @@ pub(super) fn restore(
         return Ok(());
     }
     // The value may be much larger than the payload.
-    cx.keyspace.make_room(key.len() + value.bytes())?;
+    cx.keyspace.make_room_for(key, key.len() + value.bytes())?;
     let (is_replaced, before) = (is_replaced(cx, key), cx.keyspace.overwritten(key));
     match value {
         OwnedValue::Str(string) => {

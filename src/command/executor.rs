@@ -5,6 +5,7 @@
 //! executor adds what depends on the command: the keys that a tracking client has read, those that blocked clients wait
 //! for, the fill leases that it voids, and the command itself for the journal.
 
+use super::admin::hotkeys::run_measured;
 use super::index::Found;
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};
@@ -78,7 +79,10 @@ impl Context<'_, '_> {
     ) -> Result<(), Error> {
         (self.keyspace.db, self.keyspace.is_quiet) = (actor.db, actor.is_quiet);
         self.keyspace.set_writer(actor.writer);
-        let result = (found.row.run.handler)(self, args, reply);
+        let result = match self.server.hotkeys.is_active() {
+            true => run_measured(self, found, args, reply),
+            false => (found.row.run.handler)(self, args, reply),
+        };
         if found.row.has(flag::WRITE)
             && let Some(store) = self.keyspace.store()
             && !store.fills.is_empty()

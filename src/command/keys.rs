@@ -181,7 +181,7 @@ pub(super) fn copy(
     let (is_replaced, before) = (is_replaced(cx, target), cx.keyspace.overwritten(target));
     let copied = match found {
         Some((value, bytes, expires_at)) => {
-            let room = cx.keyspace.make_room(bytes + target.len());
+            let room = cx.keyspace.make_room_for(target, bytes + target.len());
             let put = |()| match value {
                 Copied::Str(value, form) => {
                     let expiry = expires_at.map_or(Expiry::Never, Expiry::At);

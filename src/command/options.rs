@@ -142,7 +142,7 @@ pub(super) fn put_result(
     key: &[u8],
     object: Object,
 ) -> Result<(), Error> {
-    cx.keyspace.make_room(key.len() + object.heap_bytes())?;
+    cx.keyspace.make_room_for(key, key.len() + object.heap_bytes())?;
     let before = cx.keyspace.overwritten(key);
     cx.keyspace.put_object(key, object, 0)?;
     cx.keyspace.notify_overwritten(before, key);
@@ -206,7 +206,7 @@ pub(super) fn room_to_grow(
         if !fits && !cx.keyspace.admits_all {
             return Err(Error::OOM);
         }
-        cx.keyspace.make_room(after.saturating_sub(before))?;
+        cx.keyspace.make_room_for(key, after.saturating_sub(before))?;
         // The string itself may have been evicted to make room.
         if len_for_write(cx, key)? == before {
             return Ok(after);

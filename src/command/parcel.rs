@@ -123,7 +123,7 @@ pub(super) fn put(
     assembly.add(part).map_err(|_| DAMAGED)?;
     let value = assembly.finish().map_err(|_| DAMAGED)?;
     let expires_at = shifted(header.expires_at, shift_ms);
-    cx.keyspace.make_room(key.len() + value.bytes())?;
+    cx.keyspace.make_room_for(key, key.len() + value.bytes())?;
     match value {
         _ if (1..=cx.now()).contains(&expires_at) => _ = cx.keyspace.remove(key),
         OwnedValue::Str(string) => {

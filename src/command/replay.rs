@@ -46,7 +46,7 @@ pub(super) fn apply(
     let (mut missing, _rules) = (HashSet::new(), Rules::pin());
     let (store, now) = (receiver.store().clone(), now_us() / 1000);
     let mut keyspace = store.lock_none(0, now);
-    keyspace.forbids_eviction = receiver.forbids_eviction;
+    (keyspace.forbids_eviction, keyspace.is_copying) = (receiver.forbids_eviction, true);
     let (mut records, mut batch) = (Records(block), Vec::with_capacity(PREFETCHED));
     loop {
         for record in records.by_ref().take(PREFETCHED) {
@@ -181,6 +181,7 @@ impl Replay {
         let (args, now, _rules) = (request.args(), now_us() / 1000, Rules::pin());
         let (found, hash) = (self.index.lookup(args)?, store.hash(args.at(1)));
         let mut keyspace = store.lock_none(db, now);
+        keyspace.is_copying = true;
         keyspace.lock_key(hash).map_err(|Busy| Error::new("BUSY a script is running"))?;
         keyspace.switch_to(db, now, args.at(1), hash);
         make_room(server, &mut keyspace, found.row, args)?;

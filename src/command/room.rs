@@ -4,7 +4,7 @@ use super::types::streams::trimmed_bytes;
 use crate::resp::Args;
 use crate::spec::{Group, Spec, flag};
 use crate::state::Server;
-use crate::store::{Error, Keyspace, Policy};
+use crate::store::{Access, Error, Keyspace, Outline, Policy};
 
 /// With at most this many arguments, the overhead of their elements hardly matters.
 const FEW_ARGUMENTS: usize = 32;
@@ -47,7 +47,7 @@ pub(crate) fn freed_bytes(
 /// Makes room for a write whose shards are locked.
 ///
 /// # Errors
-/// As [`Keyspace::make_room`] and [`Keyspace::check_growth`].
+/// As [`Keyspace::make_room`], [`Keyspace::check_growth`] and [`Keyspace::check_ceiling`].
 #[inline]
 pub(crate) fn make_room(
     server: &Server,
@@ -59,10 +59,41 @@ pub(crate) fn make_room(
     if freed_bytes(server, keyspace, spec, args) >= bytes {
         return Ok(());
     }
+    if keyspace.is_near_ceiling(bytes) && grows_exempt_keys(keyspace, spec, args) {
+        keyspace.check_ceiling(bytes)?;
+    }
     if adds_elements(spec) {
         keyspace.check_growth(args.at(1), bytes)?;
     }
     keyspace.make_room(bytes)
+}
+
+/// Returns whether a write, whose shards are locked, may make exempt keys take more memory. At their ceiling, workers must
+/// still be able to move jobs between lists, and sessions to be saved again.
+pub(crate) fn grows_exempt_keys(keyspace: &mut Keyspace<'_>, spec: &Spec, args: Args<'_>) -> bool {
+    // COPY knows its database, and checks by itself.
+    if spec.has(flag::NAMES_DB) {
+        return false;
+    }
+    let mut grows = false;
+    for (&range, touch) in spec.keys.ranges.iter().zip(spec.touches) {
+        let flags = touch.flags_of(spec, args);
+        for key in spec.keys.positions_in(range, args).map(|at| args.at(at)) {
+            if !keyspace.is_exempt(key) {
+                continue;
+            }
+            if flags.contains(&"insert") {
+                grows = true;
+            } else if flags.contains(&"update") {
+                let size = |view: Outline<'_>| view.charged;
+                grows |= spec.group != Group::String
+                    || keyspace.outline(key, Access::Write).map_or(0, size) < args.payload_len();
+            } else if flags.contains(&"delete") {
+                return false;
+            }
+        }
+    }
+    grows
 }
 
 /// Returns whether a command may add to the collection of its only key.

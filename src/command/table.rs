@@ -1,7 +1,7 @@
 //! The table of commands: one row each.
 
 use super::admin::intake;
-use super::admin::{config, debug, failover, import, larder, mirror};
+use super::admin::{config, debug, failover, hotkeys, import, larder, mirror};
 use super::admin::{latency, leaving, metadata};
 use super::admin::{saving, server, slowlog, stop, voters};
 use super::columns::{About, Across, Action, Outage, Row, Runner, SearchCommand, row};
@@ -10,8 +10,8 @@ use super::index::Index;
 use super::pubsub;
 use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
 use super::scripting::{functions, libraries, scripts, trial};
-use super::types::streams::{self, deleting, groups, info, read};
-use super::types::strings::{compare, fills, lcs, numbers, set};
+use super::types::streams::{self, claiming, deleting, groups, info, read};
+use super::types::strings::{compare, fills, increx, lcs, numbers, set};
 use super::types::{bitfield, bits, bloom, json};
 use super::types::{blocking, sort};
 use super::types::{geo, geo_search, hyperloglog, lists};
@@ -286,6 +286,7 @@ static ROWS: &[Row] = &[
     on(&[MODIFY], keyed(("incr", 2, UPDATE, "1.0.0", "key", "Increments an integer by one; a missing key counts as 0."), Group::String, Keys::ONE, numbers::incr)),
     on(&[MODIFY], keyed(("incrby", 3, UPDATE, "1.0.0", "key increment", "Increments an integer by a number."), Group::String, Keys::ONE, numbers::incrby)),
     on(&[MODIFY], keyed(("incrbyfloat", 3, UPDATE, "2.6.0", "key increment", "Increments a floating-point number."), Group::String, Keys::ONE, numbers::incrbyfloat)),
+    on(&[MODIFY], keyed(("increx", -2, UPDATE, "8.8.0", "key [BYFLOAT increment | BYINT increment] [LBOUND lowerbound] [UBOUND upperbound] [SATURATE] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] [ENX]", "Increments a number within bounds, and sets its TTL; returns the number and the applied increment."), Group::String, Keys::ONE, increx::increx)),
     on(&[GET], keyed(("lcs", -3, READONLY | VALUE | SLOW, "7.0.0", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", "Finds the longest common subsequence of two strings."), Group::String, Keys::PAIR, lcs::lcs)),
     on(&[ALTER], keyed(("leasedrop", 3, WRITE | FAST | FILLS | NO_SCRIPT, "7.4.0", "key token", "Gives up a lease of LEASEGET, so that another client gets it."), Group::String, Keys::ONE, fills::leasedrop)),
     waiting(on(&[MODIFY], keyed(("leaseget", -3, READONLY | BLOCKING | VALUE | FILLS | NO_SCRIPT | ANY_OUTPUT, "7.4.0", "key lease-milliseconds [BLOCK milliseconds] [REFRESH milliseconds]", "Returns the value of a key, and a token to the one client that has to compute it."), Group::String, Keys::ONE, fills::leaseget)), fills::wait),
@@ -389,9 +390,9 @@ static ROWS: &[Row] = &[
     on(&[GET], combined(("zdiff", -3, READONLY | SLOW, "6.2.0", "numkeys key [key ...] [WITHSCORES]", "Returns the members of the first sorted set that no other one has."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zdiff, zset_algebra::difference))),
     on(&[PUT, GET], keyed(("zdiffstore", -4, WRITE | DENYOOM | SLOW, "6.2.0", "destination numkeys key [key ...]", "Stores the difference of sorted sets in a key."), Group::SortedSet, Keys::FIRST_AND_COUNTED, zset_algebra::zdiffstore)).across(Across::Store { event: "z:zdiffstore" }),
     on(&[MODIFY], keyed(("zincrby", 4, UPDATE | VALUE, "1.2.0", "key increment member", "Adds to the score of a member."), Group::SortedSet, Keys::ONE, zsets::zincrby)),
-    on(&[GET], combined(("zinter", -3, READONLY | SLOW, "6.2.0", "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]", "Returns the members that all sorted sets have."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zinter, zset_algebra::intersection))),
+    on(&[GET], combined(("zinter", -3, READONLY | SLOW, "6.2.0", "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]", "Returns the members that all sorted sets have."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zinter, zset_algebra::intersection))),
     on(&[GET], combined(("zintercard", -3, READONLY | SLOW, "7.0.0", "numkeys key [key ...] [LIMIT limit]", "Counts the members that all sorted sets have."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zintercard, zset_algebra::cardinality))),
-    on(&[PUT, GET], keyed(("zinterstore", -4, WRITE | DENYOOM | SLOW, "2.0.0", "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]", "Stores the intersection of sorted sets in a key."), Group::SortedSet, Keys::FIRST_AND_COUNTED, zset_algebra::zinterstore)).across(Across::Store { event: "z:zinterstore" }),
+    on(&[PUT, GET], keyed(("zinterstore", -4, WRITE | DENYOOM | SLOW, "2.0.0", "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]", "Stores the intersection of sorted sets in a key."), Group::SortedSet, Keys::FIRST_AND_COUNTED, zset_algebra::zinterstore)).across(Across::Store { event: "z:zinterstore" }),
     on(&[GET], keyed(("zlexcount", 4, READ, "2.8.9", "key min max", "Counts the members in a lexicographical range."), Group::SortedSet, Keys::ONE, zset_ranges::zlexcount)),
     on(&[TAKE], keyed(("zmpop", -4, WRITE | VALUE, "7.0.0", "numkeys key [key ...] <MIN | MAX> [COUNT count]", "Removes members from the first sorted set that is not empty, and returns them."), Group::SortedSet, Keys::COUNTED, zsets::zmpop)).across(Across::PopFirst),
     on(&[GET], keyed(("zmscore", -3, READ | VALUE, "6.2.0", "key member [member ...]", "Returns the scores of members."), Group::SortedSet, Keys::ONE, zsets::zmscore)),
@@ -413,8 +414,8 @@ static ROWS: &[Row] = &[
     on(&[GET], keyed(("zrevrank", -3, READ | VALUE, "2.0.0", "key member [WITHSCORE]", "Returns the rank of a member, the highest score first."), Group::SortedSet, Keys::ONE, zsets::zrevrank)),
     on(&[GET], keyed(("zscan", -3, READONLY | VALUE | ANY_OUTPUT, "2.8.0", "key cursor [MATCH pattern] [COUNT count]", "Iterates over the members of a sorted set in steps."), Group::SortedSet, Keys::ONE, zsets::zscan)),
     on(&[GET], keyed(("zscore", 3, READ | VALUE, "1.2.0", "key member", "Returns the score of a member."), Group::SortedSet, Keys::ONE, zsets::zscore)),
-    on(&[GET], combined(("zunion", -3, READONLY | SLOW, "6.2.0", "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]", "Returns the members that any of the sorted sets has."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zunion, zset_algebra::union))),
-    on(&[PUT, GET], keyed(("zunionstore", -4, WRITE | DENYOOM | SLOW, "2.0.0", "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>]", "Stores the union of sorted sets in a key."), Group::SortedSet, Keys::FIRST_AND_COUNTED, zset_algebra::zunionstore)).across(Across::Store { event: "z:zunionstore" }),
+    on(&[GET], combined(("zunion", -3, READONLY | SLOW, "6.2.0", "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>] [WITHSCORES]", "Returns the members that any of the sorted sets has."), Group::SortedSet, Keys::COUNTED, (zset_algebra::zunion, zset_algebra::union))),
+    on(&[PUT, GET], keyed(("zunionstore", -4, WRITE | DENYOOM | SLOW, "2.0.0", "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX | COUNT>]", "Stores the union of sorted sets in a key."), Group::SortedSet, Keys::FIRST_AND_COUNTED, zset_algebra::zunionstore)).across(Across::Store { event: "z:zunionstore" }),
 
     on(&[ALTER], keyed(("xack", -4, WRITE | FAST, "5.0.0", "key group id [id ...]", "Acknowledges entries that were delivered to a group; returns how many were pending."), Group::Stream, Keys::ONE, groups::xack)),
     on(&[SETTLE], keyed(("xackdel", -6, WRITE | FAST | VALUE, "8.2.0", "key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]", "Acknowledges entries for a group, and deletes them."), Group::Stream, Keys::ONE, deleting::xackdel)),
@@ -438,10 +439,11 @@ static ROWS: &[Row] = &[
         on(&[GET], keyed(("stream", -3, READONLY | VALUE, "5.0.0", "key [FULL [COUNT count]]", "Describes a stream, with its groups and entries if asked to."), Group::Stream, Keys::SUBCOMMAND, info::stream)),
     ]),
     on(&[LOOK], keyed(("xlen", 2, READ, "5.0.0", "key", "Returns the number of entries of a stream."), Group::Stream, Keys::ONE, streams::xlen)),
+    on(&[ALTER], keyed(("xnack", -7, WRITE | FAST, "8.8.0", "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]", "Releases pending entries, so that any consumer of the group can claim them at once."), Group::Stream, Keys::ONE, claiming::xnack)),
     on(&[GET], keyed(("xpending", -3, READONLY | VALUE | ANY_OUTPUT, "5.0.0", "key group [[IDLE min-idle-time] start end count [consumer]]", "Describes the entries of a group that are not acknowledged, or lists them."), Group::Stream, Keys::ONE, groups::xpending)),
     on(&[GET], keyed(("xrange", -4, READONLY | VALUE, "5.0.0", "key start end [COUNT count]", "Returns the entries of a range of ids."), Group::Stream, Keys::ONE, streams::xrange)),
     reading(on(&[GET], keyed(("xread", -4, READONLY | BLOCKING | VALUE, "5.0.0", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries of streams after the given ids."), Group::Stream, STREAMS, read::xread)), Merge::Streams),
-    reading(on(&[GET], keyed(("xreadgroup", -7, WRITE | BLOCKING | VALUE, "5.0.0", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Delivers entries of streams to a consumer of a group."), Group::Stream, STREAMS_OF_GROUP, read::xreadgroup)), Merge::Deliveries),
+    reading(on(&[GET], keyed(("xreadgroup", -7, WRITE | BLOCKING | VALUE, "5.0.0", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]", "Delivers entries of streams to a consumer of a group."), Group::Stream, STREAMS_OF_GROUP, read::xreadgroup)), Merge::Deliveries),
     on(&[GET], keyed(("xrevrange", -4, READONLY | VALUE, "5.0.0", "key end start [COUNT count]", "Returns the entries of a range of ids, the last one first."), Group::Stream, Keys::ONE, streams::xrevrange)),
     on(&[ALTER], keyed(("xsetid", -3, UPDATE, "5.0.0", "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", "Sets the last id of a stream."), Group::Stream, Keys::ONE, streams::xsetid)),
     on(&[ERASE], keyed(("xtrim", -4, WRITE | ANY_OUTPUT, "5.0.0", "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]", "Deletes the first entries of a stream."), Group::Stream, Keys::ONE, streams::xtrim)),
@@ -622,6 +624,13 @@ static ROWS: &[Row] = &[
     ]),
     whole(("flushall", -1, WRITE | DANGEROUS | SLOW | TO_SHARDS | ALL_OK, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys."), Group::Server, Route::AllNodes(Merge::AllOk), server::flushall).run_by(Runner::Flush).does(Action::FlushAll),
     walk(("flushdb", -1, WRITE | DANGEROUS | SLOW | TO_SHARDS | ALL_OK, "1.0.0", "[ASYNC | SYNC]", "Deletes all keys of the database."), Group::Server, Route::AllNodes(Merge::AllOk), (server::flushdb_walk, server::flushdb)).run_by(Runner::Flush).does(Action::FlushDb),
+    container(("hotkeys", -2, 0, "8.6.0", "subcommand", "Records which keys take the most time and bytes; through a coordinator on all nodes."), Group::Server, introspect::help, &[
+        row(("get", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANY_OUTPUT | BY_CURSOR | AGG_SPECIAL, "8.6.0", "", "Returns the totals and the hottest keys of the current or last recording."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, hotkeys::get).does(Action::HotKeys),
+        help(Group::Server),
+        row(("reset", 2, ADMIN | DANGEROUS | NO_SCRIPT | BY_CURSOR, "8.6.0", "", "Discards the last recording."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, hotkeys::reset),
+        row(("start", -2, ADMIN | DANGEROUS | NO_SCRIPT | BY_CURSOR, "8.6.0", "METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio]", "Starts a recording."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, hotkeys::start),
+        row(("stop", 2, ADMIN | DANGEROUS | NO_SCRIPT | BY_CURSOR, "8.6.0", "", "Ends the recording, and keeps its results."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, hotkeys::stop).does(Action::HotKeys),
+    ]),
     row(("info", -1, DANGEROUS | ANYTIME | ANY_OUTPUT | TO_SHARDS | AGG_SPECIAL, "1.0.0", "[section [section ...]]", "Returns statistics and state."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::Info), Lock::Each, server::info).in_outage(Outage::Works),
     container(("latency", -2, 0, "2.8.13", "subcommand", "Shows what took longer than `latency-monitor-threshold`; through a coordinator of all nodes, each event named event@node."), Group::Server, introspect::help, &[
         row(("doctor", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT | TO_NODES | AGG_SPECIAL, "2.8.13", "", "Explains latency events and suggests remedies."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Texts), Lock::None, latency::doctor),

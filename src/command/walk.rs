@@ -13,6 +13,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 const MATCH_STEPS: u64 = 20_000;
 /// Bytes of keys after which one step of a walk ends.
 const STEP_BYTES: usize = 64 * 1024;
+/// A call of SCAN may pass so many keys of other databases whatever its COUNT is: about a millisecond. With fewer, a database
+/// beside a larger one would take many calls that return nothing.
+const PASSED_MIN: usize = 1 << 16;
 
 /// Returns the bytes of keys after which a call of SCAN ends whatever its COUNT is: a much larger reply would get its
 /// client closed.
@@ -156,7 +159,7 @@ impl Collect {
     fn is_enough(&self) -> bool {
         self.count.is_some_and(|count| {
             self.visited >= count
-                || self.passed >= count.saturating_mul(10).max(100)
+                || self.passed >= count.saturating_mul(10).max(PASSED_MIN)
                 || self.found.bytes() >= self.bytes_max
         })
     }

@@ -3,13 +3,15 @@
 use super::choices::{Atomicity, DebugAccess, NewChannels, NodeAuth, Recovery, SyncPolicy};
 use super::param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 use super::redis::{NO_PASSPHRASE, REPLICAS, WITHOUT_EFFECT, kept, refused};
-use super::row::Trait::{self, NeedsDisk, OfMachine, OfMember, Secret, Uniform};
+use super::row::Trait::{self, AddsUp, Exempts, NeedsDisk, OfMachine, OfMember, Secret, Uniform};
 use super::row::{Row, alias, common, config, encoding, fixed, no_flag, row, unchanged, with};
-use super::value::{backlog_size, hz, octal, percentiles, save_rules, shutdown_options, zone};
+use super::value::{
+    backlog_size, hz, octal, percentiles, save_rules, shutdown_options, version, zone,
+};
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::FieldTtls;
 use crate::slot::Rules;
-use crate::store::Policy;
+use crate::store::{Exemptions, Policy};
 
 /// `enable-debug-command` is `yes`.
 pub const DEBUG_YES: u64 = DebugAccess::Everybody as u64;
@@ -197,9 +199,15 @@ table! {
         "By how much the AOF may grow before it is rewritten; 0 is without limit")),
     AutoAofRewriteMinSize: with(&[OfMachine], row("Memory", ("auto-aof-rewrite-min-size", "SIZE"), (Kind::Size { min: 0, max: i64::MAX as u64 }, "67108864"), (Scope::Node, Access::RunTime),
         "A smaller AOF is not rewritten automatically")),
+    NoevictPrefixes: with(&[Exempts, AddsUp], common(row("Memory", ("noevict-prefixes", "PREFIXES"), (Kind::Form(Exemptions::normalize_prefixes), ""), (Scope::Node, Access::RunTime),
+        "Never evict the keys that begin with one of these: \"bull: session:\"\nRepeat the flag, or separate up to 64 prefixes by spaces. It holds in all databases, and for the whole cluster. TTLs still apply. Exempt keys may take seven eighths of maxmemory; then writes that grow them get -OOM."))),
+    NoevictDatabases: with(&[Exempts, AddsUp], common(row("Memory", ("noevict-databases", "NUMBERS"), (Kind::Form(Exemptions::normalize_databases), ""), (Scope::Node, Access::RunTime),
+        "Never evict the keys of these databases: \"1 2\"\nAs --noevict-prefixes. For a connection that has selected such a database, INFO shows maxmemory_policy:noeviction."))),
+    RedisVersion: row("Network", ("redis-version", "VERSION"), (Kind::Form(version), crate::resp::REDIS_VERSION), (Scope::Shared, Access::RunTime),
+        "The version of Redis that INFO, HELLO and -v report\nFor applications that refuse an older server although their commands work. It changes no behaviour."),
     Atomicity: with(&[Uniform], row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(Atomicity::NAMES), "transactions"), (Scope::Shared, Access::RunTime),
         "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS and TOUCH. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster.")),
-    Colocate: with(&[Uniform], row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Rules::normalize), ""), (Scope::Shared, Access::RunTime),
+    Colocate: with(&[Uniform, AddsUp], row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Rules::normalize), ""), (Scope::Shared, Access::RunTime),
         "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. Keys move when a prefix is added or removed, and their clients wait meanwhile.")),
     ColocateAuto: with(&[Uniform], row("Cluster", ("colocate-auto", "yes|no"), (Kind::Bool, "yes"), (Scope::Shared, Access::RunTime),
         "Keep a small prefix on one node when its transactions keep crossing nodes\nThe automatic rule is removed when the prefix grows, or a cluster-aware client uses the nodes. At a coordinator, it holds for the whole cluster.")),

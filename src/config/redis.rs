@@ -138,7 +138,7 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     refused("cluster-require-full-coverage", Kind::Bool, "no", "slots that have a node are served, even if others have none"),
     kept("crash-log-enabled", Kind::Bool, "yes", CRASH),
     kept("crash-memcheck-enabled", Kind::Bool, "yes", CRASH),
-    fixed("daemonize", Kind::Bool, "no", "it acts only under the name redis-server"),
+    fixed("daemonize", Kind::Bool, "no", "it acts only under the name redis-server or valkey-server"),
     of_file("dbfilename", "dump.rdb", Access::Protected),
     of_file("dir", "", Access::Protected),
     fixed("disable-thp", Kind::Bool, "no", "entries are in huge pages if the system has them"),

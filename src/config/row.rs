@@ -18,8 +18,13 @@ pub(crate) struct Row {
 pub(crate) enum Trait {
     /// All members must have the same value, so only the metadata of a cluster sets it.
     Uniform,
+    /// It would protect nothing if only some members had it. So a coordinator's flag holds for the whole cluster, from
+    /// [`Feature::Exemptions`](crate::feature::Feature::Exemptions) on. A node outside a cluster has its own value.
+    Exempts,
     /// Only a node knows whether it can be set, since it needs a directory.
     NeedsDisk,
+    /// It is a list to which a repeated flag or directive adds.
+    AddsUp,
     /// It describes a machine or its disk rather than the cache, so a backup leaves it out.
     OfMachine,
     /// It is an address, in which the members of one process differ.

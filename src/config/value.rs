@@ -207,6 +207,15 @@ pub(super) fn oom_score_values(text: &str) -> Result<String, String> {
     Ok(words.join(" "))
 }
 
+/// Checks a version of Redis. Clients parse three numbers.
+pub(super) fn version(text: &str) -> Result<String, String> {
+    let numbers: Option<Vec<u8>> = text.split('.').map(|part| part.parse().ok()).collect();
+    match numbers.as_deref() {
+        Some([major, minor, patch]) => Ok(format!("{major}.{minor}.{patch}")),
+        _ => Err("expected three numbers, such as 8.2.0".to_owned()),
+    }
+}
+
 /// Checks `zone`, which every heartbeat carries.
 pub(super) fn zone(text: &str) -> Result<String, String> {
     if text.len() > 128 || text.chars().any(|one| one.is_whitespace() || one.is_control()) {

@@ -32,4 +32,9 @@ pub(super) const HASH_NAMED_LISTPACK: u8 = 29;
 pub(super) const HASH_TEMPLATE_LISTPACK: u8 = 30;
 pub(super) const HASH_NAMED: u8 = 31;
 pub(super) const HASH_TEMPLATE: u8 = 32;
+pub(super) const ROARING_BITMAP: u8 = 33;
+/// Sets whose members may expire.
+pub(super) const SET_LISTPACK_EXPIRING: u8 = 34;
+pub(super) const SET_EXPIRING: u8 = 35;
+pub(super) const RATE_LIMIT: u8 = 36;
 pub(super) const LIBRARY: u8 = 245;

@@ -15,6 +15,8 @@ use std::fmt;
 use std::io;
 use templates::Templates;
 
+/// Marks the next key as one that is never evicted (BLESS).
+const NO_EVICT: u8 = 241;
 /// What stands in place of the type of a value. Valkey uses the first for a command that has changed a saved key, and
 /// the second for a slot that it is importing.
 const TEMPLATE: u8 = 242;
@@ -35,9 +37,14 @@ const FOOTER_BYTES: usize = 10;
 /// The first version with a checksum.
 const VERSION_CHECKED: u16 = 5;
 
+/// What the user has to know about [`Record::Blessed`].
+pub(crate) const BLESSED: &str = "Keys that BLESS has marked NO-EVICT arrive without the mark: name them in noevict-prefixes or noevict-databases.";
+
 /// What a file holds.
 pub(crate) enum Record {
     Key(Key),
+    /// Some keys of the file are marked as never to be evicted. Comes once; see [`BLESSED`].
+    Blessed,
     /// The code of a library of functions.
     Library(Vec<u8>),
     /// Data of the module with this name that belongs to no key.
@@ -124,7 +131,7 @@ impl fmt::Display for Error {
             ),
             Fault::Version(magic) => write!(
                 f,
-                "its format is {magic}; Larder reads those of Redis up to 8.10 and of Valkey up to 9.2"
+                "its format is {magic}; Larder reads those of Redis up to 8.12 and of Valkey up to 9.2"
             ),
             Fault::Truncated => write!(f, "it is truncated or damaged: it ends {place}; {AGAIN}"),
             Fault::NoEnd => write!(f, "it is truncated or damaged {place}, or later; {AGAIN}"),
@@ -153,6 +160,9 @@ pub(crate) struct Reader<R> {
     templates: Templates,
     /// The key whose value is being read.
     key: Option<Vec<u8>>,
+    /// Whether a key has had the mark of BLESS, and whether [`Record::Blessed`] has said so.
+    has_blessed: bool,
+    has_reported_blessed: bool,
 }
 
 impl<R: Peek> Reader<R> {
@@ -164,6 +174,8 @@ impl<R: Peek> Reader<R> {
             db: 0,
             templates: Templates::default(),
             key: None,
+            has_blessed: false,
+            has_reported_blessed: false,
         };
         reader.version = reader.head().map_err(|fault| reader.locate(fault))?;
         reader.input.has_checksum = reader.version >= VERSION_CHECKED;
@@ -200,11 +212,15 @@ impl<R: Peek> Reader<R> {
     }
 
     fn record(&mut self) -> Result<Option<Record>, Fault> {
+        if self.has_blessed && !std::mem::replace(&mut self.has_reported_blessed, true) {
+            return Ok(Some(Record::Blessed));
+        }
         let (input, is_valkey) = (&mut self.input, VERSIONS_VALKEY.contains(&self.version));
         let (mut expires_at, mut idle_s, mut has_metadata) = (0, None, false);
         loop {
             input.forget();
             match input.byte()? {
+                NO_EVICT if !is_valkey => self.has_blessed = true,
                 TEMPLATE if is_valkey => return Err(Fault::LaterCommand),
                 TEMPLATE => self.templates.define(input)?,
                 KEY_METADATA if is_valkey => return Err(Fault::SlotImport),
@@ -303,6 +319,38 @@ pub fn decode_file(file: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The records follow the source code of Redis, since no server that writes them is released.
+    #[test]
+    fn version_17_is_read_and_its_new_types_are_named() {
+        let (none, some) = ([0; 8], 1_900_000_000_000u64.to_le_bytes());
+        let records: [&[u8]; 12] = [
+            b"REDIS0017\xfe\x00\xf1\x00\x01a\x01v\xf1\x00\x01b\x01v",
+            b"\x21\x01c\x05\x03abc\x24\x01d\x07",
+            b"\x23\x01e",
+            &none,
+            b"\x02\x00\x01x\x00\x01y",
+            b"\x23\x01f",
+            &some,
+            b"\x02\x00\x01x\x01\x01y",
+            b"\x22\x01g",
+            &none,
+            b"\x0c\x0c\0\0\0\x02\0\x81x\x02\x00\x01\xff",
+            b"\x22\x01h\0\0\0\0\0\0\0\0\x0c\x0c\0\0\0\x02\0\x81x\x02\x09\x01\xff\xff",
+        ];
+        let mut file = records.concat();
+        file.extend_from_slice(&CRC.checksum(&file).to_le_bytes());
+        let (mut reader, mut found) = (Reader::new(&file[..]).ok().unwrap(), Vec::new());
+        while let Some(record) = reader.next().ok().unwrap() {
+            found.push(match record {
+                Record::Key(Key { payload: Err(what), .. }) => what.rsplit(' ').next().unwrap(),
+                Record::Key(_) => "key",
+                _ => "blessed",
+            });
+        }
+        let expected = "key blessed key (BITCONVERT) (GCRA) key (SEXPIRE) key (SEXPIRE)";
+        assert_eq!((found.join(" ").as_str(), decode_file(&file)), (expected, Some(4)));
+    }
 
     #[test]
     fn no_cut_and_no_changed_bit_goes_unnoticed() {

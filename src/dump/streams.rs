@@ -7,7 +7,7 @@ use super::read::{Reader, Text};
 use super::scalars::{number, string};
 use super::{Refusal, Unreadable, kind, packed};
 use crate::collections::Stream;
-use crate::collections::stream::{BlockLimits, GroupRef, Id, NewId};
+use crate::collections::stream::{BlockLimits, ConsumerInfo, GroupRef, Id, NewId};
 use crate::resp::parse_int;
 
 /// Entries per listpack, as in Redis by default.
@@ -15,9 +15,9 @@ const ENTRIES: usize = 100;
 /// Flags of an entry: it is deleted, or has the shared fields of the listpack.
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
+/// The state of XADD IDMP when it is not in use: its default seconds and size, no producers, and two counters.
+const NO_PRODUCERS: [u64; 5] = [100, 100, 0, 0, 0];
 
-const NACKED: Refusal =
-    Refusal::Unsupported("entries released by XNACK; claim or acknowledge them before DUMP");
 const IDEMPOTENT: Refusal =
     Refusal::Unsupported("ids remembered by XADD IDMP; let them expire before DUMP");
 
@@ -46,13 +46,16 @@ impl StreamFormat {
     }
 }
 
-/// Appends a stream as [`kind::STREAM_2`] of redis-server 7.0, or as [`kind::STREAM_3`], which also has the times at
-/// which consumers were last active.
-pub(super) fn write(out: &mut Vec<u8>, stream: &Stream, kind: u8) {
-    write_spilling(out, stream, (kind, StreamFormat::Old), &mut |_| {});
+/// Returns the encoding for a payload: `usual`, unless the stream has released entries, which need that of Redis 8.8.
+pub(super) fn kind_of(stream: &Stream, usual: u8) -> u8 {
+    if stream.has_released() { kind::STREAM_5 } else { usual }
 }
 
-/// Does the same. Now and then, `spill` may take what has been written. Returns whether the format has mattered.
+/// Appends a stream as [`kind::STREAM_2`] of redis-server 7.0, as [`kind::STREAM_3`], which also has the times at which
+/// consumers were last active, or as [`kind::STREAM_5`]. The first two give released entries to a consumer with an empty
+/// name, from which any other can claim them at once.
+///
+/// Now and then, `spill` may take what has been written. Returns whether the format has mattered.
 pub(super) fn write_spilling(
     out: &mut Vec<u8>,
     stream: &Stream,
@@ -60,6 +63,7 @@ pub(super) fn write_spilling(
     spill: &mut impl FnMut(&mut Vec<u8>),
 ) -> bool {
     let (log, mut has_mattered) = (&stream.log, false);
+    let format = if kind == kind::STREAM_5 { StreamFormat::New } else { format };
     out.push(kind);
     number(out, log.len().div_ceil(ENTRIES) as u64);
     let mut entries = log.range(Id::ZERO, Id::MAX).peekable();
@@ -104,6 +108,9 @@ pub(super) fn write_spilling(
     number(out, log.added() as u64);
     number(out, stream.groups_len() as u64);
     stream.groups().for_each(|one| group(out, one, kind, spill));
+    if kind == kind::STREAM_5 {
+        NO_PRODUCERS.into_iter().for_each(|value| number(out, value));
+    }
     has_mattered
 }
 
@@ -118,18 +125,40 @@ fn group(out: &mut Vec<u8>, group: GroupRef<'_>, kind: u8, spill: &mut impl FnMu
         number(out, pending.count);
         spill(out);
     }
-    number(out, group.consumers_len() as u64);
-    for consumer in group.consumers() {
+    let unowned = if kind == kind::STREAM_5 { 0 } else { group.released_len() };
+    let has_unnamed = group.consumers().next().is_some_and(|first| first.name.is_empty());
+    let unnamed = ConsumerInfo { name: b"", seen: 0, active: None, pending: 0 };
+    let added = Some(unnamed).filter(|_| unowned > 0 && !has_unnamed);
+    number(out, (group.consumers_len() + usize::from(added.is_some())) as u64);
+    for consumer in added.into_iter().chain(group.consumers()) {
         string(out, consumer.name);
         out.extend_from_slice(&consumer.seen.to_le_bytes());
-        if kind == kind::STREAM_3 {
+        if kind >= kind::STREAM_3 {
             out.extend_from_slice(&consumer.active.unwrap_or(u64::MAX).to_le_bytes());
         }
-        number(out, consumer.pending as u64);
-        group.pending_of(consumer.name, Id::ZERO).for_each(|pending| {
-            raw_id(out, pending.id);
-            spill(out);
-        });
+        if consumer.name.is_empty() && unowned > 0 {
+            let own = group.pending(Id::ZERO).filter(|pending| pending.consumer.is_empty());
+            raw_ids(out, consumer.pending + unowned, own.map(|pending| pending.id), spill);
+        } else {
+            let own = group.pending_of(consumer.name, Id::ZERO);
+            raw_ids(out, consumer.pending, own.map(|pending| pending.id), spill);
+        }
+    }
+    if kind == kind::STREAM_5 {
+        raw_ids(out, group.released_len(), group.released(), spill);
+    }
+}
+
+fn raw_ids(
+    out: &mut Vec<u8>,
+    len: usize,
+    ids: impl Iterator<Item = Id>,
+    spill: &mut impl FnMut(&mut Vec<u8>),
+) {
+    number(out, len as u64);
+    for id in ids {
+        raw_id(out, id);
+        spill(out);
     }
 }
 
@@ -225,10 +254,6 @@ pub(super) fn read(kind: u8, reader: &mut Reader<'_>, most: usize) -> Result<Str
         let name = next_name(reader, &mut before)?;
         read_group(kind, &mut stream, name, reader, most)?;
         check_size(&stream, most)?;
-        // The number of pending entries without a consumer.
-        if kind >= kind::STREAM_5 && reader.number()? > 0 {
-            return Err(NACKED);
-        }
     }
     if kind >= kind::STREAM_4 {
         skip_producers(reader)?;
@@ -332,6 +357,10 @@ fn read_group(
     for _ in 0..reader.number()? {
         pending.push((read_raw_id(reader)?, reader.time()?, reader.number()?));
     }
+    let find = |id: Id| {
+        let at = pending.binary_search_by_key(&id, |(id, ..)| *id);
+        at.map(|at| pending[at]).map_err(|_| Unreadable::Content)
+    };
     let mut before = None;
     for _ in 0..reader.number()? {
         let (consumer, seen) = (next_name(reader, &mut before)?, reader.time()?);
@@ -343,12 +372,17 @@ fn read_group(
             return Err(Unreadable::Content);
         }
         for _ in 0..reader.number()? {
-            let id = read_raw_id(reader)?;
-            let at = pending.binary_search_by_key(&id, |(id, ..)| *id);
-            let (_, time, count) = pending[at.map_err(|_| Unreadable::Content)?];
+            let (id, time, count) = find(read_raw_id(reader)?)?;
             if !group.assign(consumer, id, time, count) {
                 return Err(Unreadable::Content);
             }
+        }
+    }
+    let mut group = stream.group_mut(name).ok_or(Unreadable::Content)?;
+    for _ in 0..if kind >= kind::STREAM_5 { reader.number()? } else { 0 } {
+        let (id, _, count) = find(read_raw_id(reader)?)?;
+        if !group.assign_released(id, None, count) {
+            return Err(Unreadable::Content);
         }
     }
     Ok(())
@@ -437,7 +471,7 @@ mod tests {
     /// Returns the payload of a stream, without its type.
     fn written(stream: &Stream) -> Vec<u8> {
         let mut out = Vec::new();
-        write(&mut out, stream, kind::STREAM_2);
+        write_spilling(&mut out, stream, (kind::STREAM_2, StreamFormat::Old), &mut |_| {});
         out.split_off(1)
     }
 

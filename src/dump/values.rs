@@ -14,6 +14,9 @@ const PACKED: u64 = 2;
 pub(super) const NAMES_PACKED: u64 = 0;
 pub(super) const NAMES_PLAIN: u64 = 1;
 pub(super) const PATH_HASH: &str = "a path hash (PHSET)";
+pub(super) const ROARING: &str = "a Roaring bitmap (BITCONVERT)";
+pub(super) const EXPIRING_MEMBERS: &str = "a set with members that expire (SEXPIRE)";
+pub(super) const GCRA: &str = "the state of a rate limit (GCRA)";
 /// Upper bound for the expiry times of fields.
 const EXPIRY_END: u64 = 1 << 48;
 
@@ -42,6 +45,11 @@ pub(super) fn object(kind: u8, reader: &mut Reader<'_>, limits: Limits) -> Resul
             Object::Stream(streams::read(kind, reader, limits.bytes)?.into())
         }
         kind::HASH_NAMED | kind::HASH_NAMED_LISTPACK => Object::Hash(named(kind, reader, limits)?),
+        kind::SET_EXPIRING | kind::SET_LISTPACK_EXPIRING => {
+            Object::Set(lasting_set(kind, reader, limits)?)
+        }
+        kind::ROARING_BITMAP => return Err(Refusal::Unsupported(ROARING)),
+        kind::RATE_LIMIT => return Err(Refusal::Unsupported(GCRA)),
         kind::ARRAY => return Err(Refusal::Unsupported("an array (ARSET)")),
         _ => return Err(Unreadable::Content.into()),
     };
@@ -105,6 +113,30 @@ fn extend<'a>(list: &mut List, elements: impl Iterator<Item = Item<'a>>) -> Resu
         list.push(End::Right, [&*element?]);
     }
     Ok(())
+}
+
+/// Reads a set whose encoding has an expiry time for each member. All of those must be 0, which means none.
+fn lasting_set(kind: u8, reader: &mut Reader<'_>, limits: Limits) -> Result<Set, Refusal> {
+    let (_earliest, mut set) = (reader.time()?, Set::new());
+    let mut add = |member: &[u8], expires: bool| match expires {
+        true => Err(Refusal::Unsupported(EXPIRING_MEMBERS)),
+        false if set.add(member, limits.intset) => Ok(()),
+        false => Err(Unreadable::Content.into()),
+    };
+    if kind == kind::SET_EXPIRING {
+        for _ in 0..reader.number()? {
+            let expires = reader.number()? != 0;
+            add(&reader.string()?, expires)?;
+        }
+    } else {
+        let bytes = reader.string()?;
+        let mut elements = packed::listpack(&bytes)?;
+        while let Some(member) = elements.next() {
+            let time = elements.next().unwrap_or(Err(Unreadable::Content))?;
+            add(&member?, *time != *b"0")?;
+        }
+    }
+    Ok(set)
 }
 
 fn set<'a>(members: impl Iterator<Item = Item<'a>>, limits: Limits) -> Result<Set, Unreadable> {

@@ -43,7 +43,8 @@ pub(super) fn value_spilling(
         }
         ValueRef::Collection(Collection::Hash(hash)) => self::hash(out, hash, spill),
         ValueRef::Collection(Collection::Stream(stream)) => {
-            streams::write_spilling(out, stream, (kind::STREAM_2, StreamFormat::Old), spill);
+            let kind = streams::kind_of(stream, kind::STREAM_2);
+            streams::write_spilling(out, stream, (kind, StreamFormat::Old), spill);
         }
         ValueRef::Collection(Collection::Zset(zset)) => {
             let len = begin(out, kind::ZSET_2, zset.len());

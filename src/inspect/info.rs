@@ -2,7 +2,6 @@
 
 use crate::config::Setting;
 use crate::extensions::MODULE_VERSION;
-use crate::resp::REDIS_VERSION;
 use crate::spec::modules;
 use crate::state::{Client, Server, SyncPolicy, Topic};
 use crate::stats::unix_us;
@@ -106,7 +105,7 @@ type Written = std::fmt::Result;
 
 fn server_section(server: &Server, out: &mut String) -> Written {
     let uptime = server.started.elapsed().as_secs();
-    writeln!(out, "redis_version:{REDIS_VERSION}\r")?;
+    writeln!(out, "redis_version:{}\r", server.config.text_of(Setting::RedisVersion))?;
     writeln!(out, "redis_git_sha1:00000000\r\nredis_git_dirty:0\r")?;
     writeln!(out, "redis_build_id:larder-{}\r", env!("CARGO_PKG_VERSION"))?;
     writeln!(
@@ -257,7 +256,16 @@ fn memory_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) ->
     let is_on = u8::from(compression.is_some_and(|it| it.is_on()));
     writeln!(out, "compression_enabled:{is_on}\r\ncompression_values:{values}\r")?;
     writeln!(out, "compression_saved_bytes:{saved}\r\ncompression_dictionaries:{dictionaries}\r")?;
-    writeln!(out, "compression_dictionary_bytes:{bytes}\r")
+    writeln!(out, "compression_dictionary_bytes:{bytes}\r")?;
+    let budget = server.store.as_ref().map(|store| &store.budget);
+    let (exempt, ceiling) = budget.map_or((0, 0), |it| (it.exempt(), it.ceiling()));
+    writeln!(out, "exempt_bytes:{exempt}\r\nexempt_ceiling:{ceiling}\r")
+}
+
+/// Returns sections as a client sees them whose database is exempt. Libraries for queues warn unless they read this policy.
+/// A node that copies keys to this one finds the real policy in `cache_policy`.
+pub(crate) fn without_eviction(info: &str) -> String {
+    info.replacen("\nmaxmemory_policy:", "\nmaxmemory_policy:noeviction\r\ncache_policy:", 1)
 }
 
 /// A coordinator's own sections begin with this if those of its nodes are to be [`concealed`].
@@ -303,6 +311,7 @@ pub(crate) fn concealed(info: &str) -> String {
             | "allocator_rss_bytes"
             | "rss_overhead_bytes"
             | "mem_fragmentation_bytes"
+            | "exempt_bytes"
             | "compression_values"
             | "compression_saved_bytes"
             | "compression_dictionaries"

@@ -4,16 +4,25 @@ use super::keys::shown;
 use crate::config::Setting;
 use crate::report::AwaitedKey;
 use crate::report::{
-    Cache, Candidate, CommandReport, Form, Latency, ReportingServer, Savings, Statistics, Traffic,
-    Transactions,
+    Cache, Candidate, CommandReport, Exempt, Form, Latency, ReportingServer, Savings, Statistics,
+    Traffic, Transactions,
 };
 use crate::state::Server;
 use crate::stats::process;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The sections that need data of the store.
-const OF_KEYS: [&str; 8] =
-    ["compression", "cache", "prefixes", "types", "ages", "curve", "hot-keys", "big-keys"];
+const OF_KEYS: [&str; 9] = [
+    "exempt",
+    "compression",
+    "cache",
+    "prefixes",
+    "types",
+    "ages",
+    "curve",
+    "hot-keys",
+    "big-keys",
+];
 
 impl Statistics {
     /// Returns the report of a server. Statistics of its keys are only included if this form needs them. On a node,
@@ -50,6 +59,7 @@ impl Statistics {
                 lost_in_moves: report.cache.lost_in_moves,
                 recent_uses: 0,
             };
+            report.exempt = Exempt::of(server, store);
             report.add_keys(server, form, store, &ages);
         }
         report.indexes = server.search.reports();

@@ -243,7 +243,8 @@ impl Receiver {
                 self.at_time_of_use(keyspace, |it| it.note_uses(key.name, Some(0), frequency));
             }
             // A command that is too large for deferred eviction may have evicted its own key, and created it anew.
-            if !executed? || keyspace.evictions_near(key.name) != evictions {
+            let has_evicted = keyspace.evictions_near(key.name) != evictions;
+            if !executed? || has_evicted && !keyspace.is_exempt(key.name) {
                 return Ok(false);
             }
         }

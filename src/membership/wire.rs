@@ -54,6 +54,9 @@ pub(super) struct Holding {
     /// The nodes that answer this member late.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) delays: Vec<Delay>,
+    /// The memory of a node's exempt keys, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) exempt_bytes: Option<u64>,
 }
 
 /// What a grant says about metadata, and to operators.

@@ -8,7 +8,8 @@
 use super::histogram::Histogram;
 use crate::cluster::Warning;
 use crate::report::{
-    Ages, IndexReport, PrefixReport, Savings, Standbys, Statistics, Transactions, TypeReport,
+    Ages, Exempt, IndexReport, PrefixReport, Savings, Standbys, Statistics, Transactions,
+    TypeReport,
 };
 use crate::state::{LogStatus, SaveStatus};
 use crate::stats::process;
@@ -155,6 +156,7 @@ impl Figures {
             out.ages(&report.ages);
             out.prefixes(&report.prefixes.list);
             out.compression(&report.compression);
+            out.exempt(&report.exempt);
             out.indexes(&report.indexes);
             out.types(&report.types);
             out.curve(report);
@@ -310,6 +312,16 @@ impl Families {
         );
         let help = "Times that a request waited for the replies to earlier ones of its connection";
         self.one(("larder_pipeline_waits", None, help), counter(all.pipeline_waits));
+    }
+
+    fn exempt(&mut self, all: &Exempt) {
+        self.one(("larder_exempt_keys", None, "Keys that are never evicted"), gauge(all.keys));
+        let help = "Memory of the keys that are never evicted";
+        self.one(("larder_exempt_memory", Some(Unit::Bytes), help), gauge(all.bytes));
+        let help = "Memory that exempt keys may take; 0 without a rule or a limit";
+        self.one(("larder_exempt_ceiling", Some(Unit::Bytes), help), gauge(all.ceiling_bytes));
+        let help = "Evicted lists, sorted sets and streams on which clients had waited";
+        self.one(("larder_evicted_queues", None, help), counter(all.evicted_queues));
     }
 
     fn compression(&mut self, all: &Savings) {

@@ -16,6 +16,8 @@ const LASTING: [&str; 3] = ["Nearly full", "No useful limit", "Big client buffer
 const RECENT: Duration = Duration::from_secs(30);
 
 const NO_MEMORY: &str = "writes were refused for lack of memory: raise `maxmemory`, or choose a `maxmemory-policy` that evicts";
+const AT_CEILING: &str =
+    "writes of exempt keys were refused at their ceiling: raise `maxmemory`, or delete such keys";
 const NO_ROOM: &str =
     "connections were refused: raise `maxclients`, or look for leaked connections in `CLIENT LIST`";
 
@@ -51,7 +53,8 @@ impl Symptoms {
     /// Takes a report whose counters are those of an interval.
     pub(super) fn note_interval(&mut self, report: &Statistics) {
         if report.errors.contains_key("OOM") {
-            self.refusals.insert(NO_MEMORY, Instant::now());
+            let text = if report.exempt.is_nearly_full() { AT_CEILING } else { NO_MEMORY };
+            self.refusals.insert(text, Instant::now());
         }
         if report.traffic.connections_rejected > 0 {
             self.refusals.insert(NO_ROOM, Instant::now());
@@ -132,6 +135,7 @@ pub(super) fn list(
             ),
         );
     }
+    full.exempt.problems().for_each(|text| add(false, text));
     symptoms.diagnoses.iter().for_each(|text| add(false, text.clone()));
     all.sort_by_key(|problem| !problem.is_severe);
     all

@@ -12,7 +12,8 @@ use super::recording::Recording;
 use super::{Node, locked};
 use crate::cluster::{now_ms, slot_of};
 use crate::command::{
-    Actor, Context, Found, Group, Waits, all, entry_after, flag, group_name, settle,
+    Actor, CLAIM_POLL, Context, Found, Group, Waits, all, claimed_after, entry_after, flag,
+    group_name, may_claim, settle,
 };
 use crate::coordinator::{Coordinator, Resumed};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
@@ -72,6 +73,7 @@ fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Position]> {
     };
     let add = |number| {
         let waiter = Waiter::Request(blocked.clone(), number as u32);
+        server.store.iter().for_each(|store| store.note_wait(db, request.key(number)));
         server.waiters.add(request.key(number), db, need.clone(), waiter)
     };
     request.numbers().map(add).collect()
@@ -438,6 +440,8 @@ impl Waiting {
     async fn finish(&self) {
         let Request { client, ticket, proto, .. } = &*self.blocked;
         let (mut pauses, mut is_returned) = (false, false);
+        let claims = is_by_group(command_of(&self.blocked))
+            && claimed_after(self.blocked.request.args()).is_some();
         let ended = loop {
             tokio::select! {
                 biased;
@@ -446,7 +450,7 @@ impl Waiting {
                         break ended;
                     }
                 }
-                () = async { Box::pin(sleep(PAUSE)).await }, if pauses => {}
+                () = async { Box::pin(sleep(if pauses { PAUSE } else { CLAIM_POLL })).await }, if pauses || claims => {}
             }
             is_returned |= !self.try_again();
             pauses = ticket.take_call();
@@ -589,22 +593,29 @@ impl Waiting {
         }
         ticket.take_deferral();
         let mut cx = Context::new(&self.node.server, &mut session, &mut keyspace);
-        if found.row.has(flag::WRITE) {
-            cx.ready.extend(request.numbers().map(|number| request.key(number).to_vec()));
-        } else if !is_abandoned(&self.blocked) {
+        let own = if is_abandoned(&self.blocked) {
+            None
+        } else if found.row.has(flag::WRITE) {
+            // Idle entries are nothing that a write has brought, so serving the keys would not find them.
+            (is_by_group(found) && may_claim(&mut cx, request)).then(|| Cow::Owned(args.to_owned()))
+        } else {
             // A read need not serve the others, who may be thousands.
             let need = self.positions[0].need();
             let news = |number| reduce(&self.node, &self.blocked, number, need, cx.keyspace);
-            if let Some(reduced) = request.numbers().find_map(news) {
-                if let Some(permission) = permission(&self.node.server, &self.blocked) {
-                    let (node, args) = (&self.node, reduced.args());
-                    if ticket.serve(|| retry(node, &mut cx, &self.blocked, args, permission)) {
-                        self.leave_queues();
-                    }
-                } else {
-                    ticket.call();
+            request.numbers().find_map(news)
+        };
+        if let Some(own) = own {
+            if let Some(permission) = permission(&self.node.server, &self.blocked) {
+                let (node, args) = (&self.node, own.args());
+                if ticket.serve(|| retry(node, &mut cx, &self.blocked, args, permission)) {
+                    self.leave_queues();
                 }
+            } else {
+                ticket.call();
             }
+        }
+        if found.row.has(flag::WRITE) {
+            cx.ready.extend(request.numbers().map(|number| request.key(number).to_vec()));
         }
         finish(&self.node, &mut cx);
         self.end_turn();

@@ -170,6 +170,8 @@ pub(super) fn make_room<'a>(
     let mut growth = keyspace.has_large_shard().then(Growth::new);
     // What trimming will have freed, and later writes have not taken.
     let mut spare = 0;
+    let has_exemptions = keyspace.store().is_some_and(|store| store.budget.has_exemptions());
+    let mut exempt_bytes = 0usize;
     for (db, (found, args)) in requests {
         keyspace.db = db;
         if found.row.has(flag::DENYOOM) {
@@ -183,6 +185,9 @@ pub(super) fn make_room<'a>(
                 continue;
             }
             sizes.push((stored, beyond));
+            if has_exemptions && command::grows_exempt_keys(keyspace, found.row, args) {
+                exempt_bytes = exempt_bytes.saturating_add(stored).saturating_add(beyond);
+            }
         }
         // A script or a flush may shrink any collection.
         growth.take_if(|_| found.row.lock.is_whole() && !found.row.has(flag::READONLY));
@@ -190,6 +195,7 @@ pub(super) fn make_room<'a>(
             check_growth(growth, keyspace, found.row, args)?;
         }
     }
+    keyspace.check_ceiling(exempt_bytes)?;
     if sizes.is_empty() { Ok(()) } else { keyspace.make_room_for_all(sizes.into_iter()) }
 }
 

@@ -12,7 +12,7 @@ use crate::command::Replay;
 use crate::command::scripting::library;
 use crate::config::{Setting, format_size};
 use crate::dump::aof::RedisFiles;
-use crate::dump::rdb::{Key, Reader, Record};
+use crate::dump::rdb::{BLESSED, Key, Reader, Record};
 use crate::filesystem::uncache_path;
 use crate::resp::ErrorCode;
 use crate::search;
@@ -185,6 +185,7 @@ fn load(node: &NodeHandle, read: impl FnOnce(Take<'_>) -> Result<()>) -> Result<
             Record::Module(name) if search::RDB_MODULES.contains(&name.as_str()) => {
                 tracing::warn!("{}", search::NOT_IN_FILES)
             }
+            Record::Blessed => tracing::warn!("{BLESSED}"),
             Record::Module(name) => bail!("it has data of the module {name}"),
             Record::Time(_) | Record::Selected(_) | Record::Origin(_) | Record::Preamble { .. } => {
             }

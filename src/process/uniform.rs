@@ -2,7 +2,7 @@
 
 use super::options::Options;
 use crate::cluster::metadata::Edit;
-use crate::config::{Misuse, PARAMS};
+use crate::config::{Misuse, PARAMS, Trait, find};
 use crate::feature::Feature;
 use crate::resp::ErrorCode;
 use crate::server::{Role, Server};
@@ -17,11 +17,15 @@ const ATTEMPTS_MAX: u32 = 5;
 
 /// Reads the flags for a server that does not listen yet.
 pub(super) fn read(server: &Server, options: &Options) -> Result<()> {
-    for param in PARAMS.iter().filter(|param| param.is_uniform()) {
+    for param in PARAMS.iter().filter(|param| param.is_uniform() || param.has(Trait::Exempts)) {
         let name = param.name;
         let Some(given) = options.flag(name) else { continue };
         let value = param.normalize(given);
         let value = value.map_err(|reason| Misuse(format!("--{name}: {reason}")))?;
+        let is_for_cluster = server.role != Role::Node && server.cluster_handle().is_some();
+        if param.has(Trait::Exempts) && !is_for_cluster {
+            continue;
+        }
         if server.role == Role::Node {
             tracing::warn!("a node ignores --{name}: in a cluster, give it to a coordinator");
         } else if server.cluster_handle().is_some() {
@@ -38,13 +42,17 @@ pub(super) fn read(server: &Server, options: &Options) -> Result<()> {
 /// Asks an existing cluster to adopt the flags, once it can.
 pub(super) async fn submit(server: Arc<Server>) {
     let Some(cluster) = server.cluster_handle() else { return };
-    let (metadata, flags) = (&server.metadata, server.metadata.flags.lock().clone());
+    let (metadata, mut flags) = (&server.metadata, server.metadata.flags.lock().clone());
+    let exempts = |name: &str| find(name.as_bytes()).is_some_and(|it| it.has(Trait::Exempts));
+    // Those flags may have to wait for an upgrade.
+    flags.sort_by_key(|(name, _)| exempts(name));
     for (name, value) in flags {
         let is_starting = || {
             let view = cluster.cluster_view();
             view.table.is_parked() || !view.down.is_empty()
         };
-        while !metadata.was_granted() || !metadata.supports(Feature::Metadata) || is_starting() {
+        let feature = if exempts(&name) { Feature::Exemptions } else { Feature::Metadata };
+        while !metadata.was_granted() || !metadata.supports(feature) || is_starting() {
             sleep(CHECK_INTERVAL).await;
         }
         if metadata.current().settings.get(&name).is_some_and(|stored| stored.value == value) {

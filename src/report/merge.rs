@@ -36,6 +36,7 @@ impl Statistics {
             own.cache.add(&report.cache);
             own.leases.add(&report.leases);
             own.compression.add(report.compression);
+            own.exempt.add(report.exempt);
             report.indexes.into_iter().for_each(|index| index.add_to(&mut own.indexes));
             if let Some((sum, its)) = own.transactions.as_mut().zip(report.transactions.as_ref()) {
                 sum.add_node(&addr, its);
@@ -177,6 +178,7 @@ impl Statistics {
         let caches = self.nodes.iter_mut().map(|node| &mut node.cache);
         caches.chain([&mut self.cache]).for_each(|cache| cache.used_bytes = cache.max_bytes);
         (self.server.resident_bytes, self.curve) = (0, Curve::default());
+        (self.exempt.bytes, self.exempt.fullest) = (0, 0.0);
         self.types.iter_mut().for_each(|it| it.bytes = 0);
         self.types.sort_by(|one, other| one.r#type.cmp(&other.r#type));
         self.prefixes.list.iter_mut().for_each(|it| it.bytes = 0);

@@ -245,7 +245,11 @@ impl<'a> Reply<'a> {
 
     /// Writes a coordinate in Redis's format. In RESP2, it is a bulk string.
     pub fn coordinate(&mut self, value: f64) {
-        let text = double::print_plain(value);
+        self.decimal(&double::print_plain(value));
+    }
+
+    /// Writes a number that is formatted already as a double. In RESP2, it is a bulk string.
+    pub(crate) fn decimal(&mut self, text: &str) {
         match self.proto {
             Proto::Resp2 => self.bulk(text.as_bytes()),
             Proto::Resp3 => self.line(b',', text.as_bytes()),

@@ -3,6 +3,7 @@
 //! The store reports changes while it has their shard locked, so a report only marks the key. Whoever updates the table
 //! takes the marks, and then reads each key as it is by now. A change after that read leaves a new mark.
 
+use super::DB;
 use super::allowance::TIMED_OUT;
 use super::backlog::Backlog;
 use super::positions::Positions;
@@ -20,8 +21,6 @@ use std::sync::Arc;
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-/// As in Redis, only the keys of this database are indexed.
-const DB: u8 = 0;
 const ONLY_DB: DbSet = 1 << DB;
 /// One huge key counts for no more bytes in the backlog, or it would stop the writers of all other keys.
 const MARK_BYTES_MAX: usize = 64 << 10;
@@ -204,8 +203,9 @@ impl Index {
         if writer.taken.is_empty() {
             self.take_marks(&mut writer, now);
         }
+        let is_reviewing = self.marker.positions.lock().review(&self.store.budget);
         let is_done = self.update(&mut writer, now, end);
-        let has_more = !is_done || writer.is_building() && !self.lacks_memory();
+        let has_more = is_reviewing || !is_done || writer.is_building() && !self.lacks_memory();
         MutexGuard::unlock_fair(writer);
         has_more || !self.marker.marks.lock().keys.is_empty()
     }
@@ -231,7 +231,10 @@ impl Index {
 
     fn lacks_memory(&self) -> bool {
         // Only writes evict keys to restore the reserve of compression, so building must not wait for that.
-        self.store.budget.overrun() > self.store.budget.limit() / EXCESS_PART
+        let budget = &self.store.budget;
+        budget.overrun() > budget.limit() / EXCESS_PART
+            // Further entries of exempt keys would displace the whole cache.
+            || budget.exceeds_ceiling(0) && self.marker.positions.lock().has_exempt_keys()
     }
 
     fn take_marks(&self, writer: &mut Writer, now: u64) {

@@ -4,16 +4,20 @@
 //! free, so it would meanwhile evict many further keys for the memory of that entry. Therefore an entry stops counting
 //! as soon as the store removes its key. Writers pause while many such entries wait, which bounds their memory.
 
-use crate::store::Budget;
+use super::DB;
+use crate::store::{Budget, Exemptions};
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
 /// What a key takes here, with its share of the free room in the tree's nodes.
 pub(super) const POSITION_BYTES: usize = 48;
+/// So many keys are compared with new rules for exempt keys at a time.
+const REVIEWED: usize = 1024;
 
 /// Ordered by the hash first, so that a search compares few names.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     hash: u64,
     name: Arc<[u8]>,
@@ -31,11 +35,18 @@ pub(super) struct Position {
     /// What the removal of the entry frees, in bytes, and whether the store has removed its key.
     bytes: u32,
     is_released: bool,
+    /// The key is never evicted, so its entry counts towards the ceiling of exempt keys.
+    is_exempt: bool,
 }
 
 impl Position {
     pub(super) fn new(at: usize, bytes: usize) -> Self {
-        Position { at: at as u32, bytes: bytes.try_into().unwrap_or(u32::MAX), is_released: false }
+        let bytes = bytes.try_into().unwrap_or(u32::MAX);
+        Position { at: at as u32, bytes, is_released: false, is_exempt: false }
+    }
+
+    fn exempt_bytes(self) -> usize {
+        if self.is_exempt && !self.is_released { self.bytes as usize } else { 0 }
     }
 }
 
@@ -50,16 +61,25 @@ pub(super) struct Positions {
     /// The whole table is about to be freed.
     is_all_released: bool,
     charged: usize,
+    /// The memory of the entries of exempt keys, and how much of it the budget knows.
+    exempt_bytes: usize,
+    charged_exempt: usize,
+    exemptions: Option<Arc<Exemptions>>,
+    /// After a change of the rules, the keys behind this bound have yet to be compared with them.
+    review: Option<Bound<Key>>,
 }
 
 impl Positions {
-    pub(super) fn insert(&mut self, key: &Arc<[u8]>, position: Position) {
+    pub(super) fn insert(&mut self, key: &Arc<[u8]>, mut position: Position) {
+        position.is_exempt = self.exemptions.as_ref().is_some_and(|rules| rules.covers(DB, key));
+        self.exempt_bytes += position.exempt_bytes();
         self.released_bytes += if position.is_released { position.bytes as usize } else { 0 };
         self.by_key.insert(Key::of(key), position);
     }
 
     pub(super) fn remove(&mut self, key: &Arc<[u8]>) -> Option<Position> {
         let position = self.by_key.remove(&Key::of(key))?;
+        self.exempt_bytes -= position.exempt_bytes();
         self.released_bytes -= if position.is_released { position.bytes as usize } else { 0 };
         Some(position)
     }
@@ -72,7 +92,31 @@ impl Positions {
 
     /// Forgets all keys. Returns them, so that the caller can free them after it has unlocked this.
     pub(super) fn clear(&mut self) -> Positions {
-        std::mem::replace(self, Positions { charged: self.charged, ..Positions::default() })
+        let (charged, charged_exempt) = (self.charged, self.charged_exempt);
+        std::mem::replace(self, Positions { charged, charged_exempt, ..Positions::default() })
+    }
+
+    pub(super) fn has_exempt_keys(&self) -> bool {
+        self.exempt_bytes > 0
+    }
+
+    /// Compares a few keys with the rules for exempt keys, if those have changed. Returns whether there are more.
+    pub(super) fn review(&mut self, budget: &Budget) -> bool {
+        let rules = budget.exemptions();
+        if rules != self.exemptions {
+            (self.exemptions, self.review) = (rules, Some(Bound::Unbounded));
+        }
+        let Some(from) = self.review.take() else { return false };
+        let mut last = None;
+        for (key, position) in self.by_key.range_mut((from, Bound::Unbounded)).take(REVIEWED) {
+            self.exempt_bytes -= position.exempt_bytes();
+            position.is_exempt =
+                self.exemptions.as_ref().is_some_and(|rules| rules.covers(DB, &key.name));
+            self.exempt_bytes += position.exempt_bytes();
+            last = Some(key);
+        }
+        self.review = last.cloned().map(Bound::Excluded);
+        self.review.is_some()
     }
 
     /// Charges the budget for a table of this size.
@@ -81,12 +125,17 @@ impl Positions {
         let released = if self.is_all_released { table_bytes } else { self.released_bytes };
         let before = std::mem::replace(&mut self.charged, table_bytes.saturating_sub(released));
         budget.recharge(before, self.charged);
+        let exempt = self.exempt_bytes.min(self.charged);
+        if exempt != self.charged_exempt {
+            budget.note_exempt(std::mem::replace(&mut self.charged_exempt, exempt), exempt);
+        }
     }
 
     /// Stops charging for the entry of a key that the store has removed. Returns its size in bytes.
     pub(super) fn release(&mut self, key: &Arc<[u8]>, budget: &Budget) -> usize {
         let position = self.by_key.get_mut(&Key::of(key)).filter(|it| !it.is_released);
         let Some(position) = position else { return 0 };
+        self.exempt_bytes -= position.exempt_bytes();
         position.is_released = true;
         let bytes = position.bytes as usize;
         self.released_bytes += bytes;

@@ -7,7 +7,9 @@ use super::defragment::Defragmenter;
 use super::timers::{interval, sleep};
 use super::{Client, Server};
 use crate::config::Setting;
+use crate::inspect::exempt;
 use crate::stats::{Event, SAMPLE_MS, process};
+use crate::store::Store;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -124,6 +126,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
     let (store, mut defragmenter) = (&node.store, Defragmenter::new());
     let (mut used, mut is_sampled) = (0, Instant::now());
     let mut idle = interval(Duration::from_millis(IDLE_TICK_MS));
+    let mut queue_warning = QueueWarning::default();
     loop {
         let now = server.now_us() / 1000;
         let (limit, is_full) = (store.budget.limit(), store.budget.is_nearly_full());
@@ -134,6 +137,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
             let (allocated, active, _) = if matters { process::allocator() } else { (0, 0, 0) };
             let holes = active.saturating_sub(allocated);
             defragmenter.check(&node, holes);
+            queue_warning.check(store, now);
             store.budget.hold_back(if is_full { defragmenter.lasting_holes() } else { 0 });
         }
         // Keys that are due but stay must not shorten the pause below.
@@ -160,6 +164,23 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
             0 => tokio::task::yield_now().await,
             IDLE_TICK_MS => drop(idle.tick().await),
             _ => sleep(Duration::from_millis(pause)).await,
+        }
+    }
+}
+
+/// Logs that queues are evicted, at most once a minute.
+#[derive(Default)]
+struct QueueWarning {
+    reported: u64,
+    next_ms: u64,
+}
+
+impl QueueWarning {
+    fn check(&mut self, store: &Store, now: u64) {
+        let evicted = store.usage.queues.evicted();
+        if evicted.count > self.reported && now >= self.next_ms {
+            tracing::warn!(queues = evicted.count - self.reported, "{}", exempt::advice(&evicted));
+            *self = QueueWarning { reported: evicted.count, next_ms: now + 60_000 };
         }
     }
 }

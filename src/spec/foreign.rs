@@ -1,13 +1,15 @@
-//! The commands of Redis 8.8 and Valkey 9.1 that Larder may lack. Files for those servers name them, and must load.
+//! The commands of Redis 8.12 and Valkey 9.1 that Larder may lack. Files for those servers name them, and must load.
 
 const COMMANDS: &str = "\
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
     arring arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr \
-    vsim clusterscan commandlog failover hotkeys increx lolwut migrate restore-asking sentinel \
-    trimslots xcfgset xidmprecord xnack";
+    vsim clusterscan commandlog failover lolwut migrate restore-asking sentinel trimslots xcfgset xidmprecord \
+    backup blmovem himport lmovem sdiffcard sunioncard \
+    bitconvert bitrangeintarray bitroarop bless bzmove saddex sexpire sexpireat sexpiretime spersist spexpire \
+    spexpireat spexpiretime spttl sttl zmove zmovemember";
 
 /// Each container with subcommands.
-const SUBCOMMANDS: [(&str, &str); 6] = [
+const SUBCOMMANDS: [(&str, &str); 5] = [
     ("client", "capa import-source"),
     (
         "cluster",
@@ -16,7 +18,6 @@ const SUBCOMMANDS: [(&str, &str); 6] = [
          slaves slot-stats syncslots",
     ),
     ("commandlog", "get help len reset"),
-    ("hotkeys", "get help reset start stop"),
     ("module", "load loadex unload"),
     ("script", "show"),
 ];

@@ -200,7 +200,7 @@ fn behind_options(args: Args<'_>, word: &str) -> Option<usize> {
     while at < args.len() && !args.is(at, word) {
         at += match () {
             () if args.is(at, "GROUP") => 3,
-            () if args.is(at, "COUNT") || args.is(at, "BLOCK") => 2,
+            () if ["COUNT", "BLOCK", "CLAIM"].iter().any(|option| args.is(at, option)) => 2,
             () => 1,
         };
     }

@@ -10,6 +10,7 @@ use crate::extensions::ExtensionType;
 use crate::feature::Feature;
 use crate::filesystem::deferred;
 use crate::resp::Error;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
@@ -122,13 +123,21 @@ impl Server {
 
     /// Refuses a type of values while the cluster may have members that cannot hold it.
     pub(crate) fn check_level_of(&self, extension: &ExtensionType) -> Result<(), Error> {
-        if self.metadata.supports(extension.feature) || self.cluster_handle().is_none() {
+        self.check_feature(extension.feature, format_args!("{} values", extension.category))
+    }
+
+    /// Refuses what the plural `subject` names while the cluster may have members that lack the feature.
+    pub(crate) fn check_feature(
+        &self,
+        feature: Feature,
+        subject: impl Display,
+    ) -> Result<(), Error> {
+        if self.metadata.supports(feature) || self.cluster_handle().is_none() {
             return Ok(());
         }
         Err(Error::from(format!(
-            "ERR {} values need feature level {}: when all members run this release, run `larder cluster upgrade`",
-            extension.category,
-            extension.feature.level()
+            "ERR {subject} need feature level {}: when all members run this release, run `larder cluster upgrade`",
+            feature.level()
         )))
     }
 

@@ -3,9 +3,10 @@
 use super::eviction::policy::Policy;
 use super::eviction::stamp::Decay;
 use super::journal::horizon::Horizon;
-use std::sync::atomic::{
-    AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed,
-};
+use super::{Exemptions, ceiling_of};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Tolerated fragmentation of the allocator (mostly by large values): this fraction of the limit, but at least
 /// `HOLES_MIN`. Resident memory is promised not to exceed the limit by more than 5 % and 16 MB, apart from what is still
@@ -30,6 +31,8 @@ pub struct Budget {
     used: AtomicUsize,
     /// The part of `used` that belongs to removed elements of collections.
     garbage: AtomicUsize,
+    /// The part of `used` that belongs to exempt keys, with their entries in the indexes of search.
+    exempt: AtomicUsize,
     held_back: AtomicU64,
     reserve: AtomicU64,
     /// The number of those who bring keys from elsewhere.
@@ -40,6 +43,10 @@ pub struct Budget {
     held_limit: AtomicU64,
     allows_holds: AtomicBool,
     policy: AtomicU8,
+    exemptions: Mutex<Option<Arc<Exemptions>>>,
+    has_exemptions: AtomicBool,
+    /// Counts the changes of the policy and the exemptions, so that a shard notices both by one comparison.
+    version: AtomicU32,
     samples: AtomicU32,
     log_factor: AtomicU32,
     decay_minutes: AtomicU32,
@@ -63,6 +70,7 @@ impl Budget {
         let budget = Budget {
             used: AtomicUsize::new(0),
             garbage: AtomicUsize::new(0),
+            exempt: AtomicUsize::new(0),
             held_back: AtomicU64::new(0),
             reserve: AtomicU64::new(0),
             receivers: AtomicUsize::new(0),
@@ -71,6 +79,9 @@ impl Budget {
             held_limit: AtomicU64::new(0),
             allows_holds: AtomicBool::new(false),
             policy: AtomicU8::new(0),
+            exemptions: Mutex::default(),
+            has_exemptions: AtomicBool::new(false),
+            version: AtomicU32::new(0),
             samples: AtomicU32::new(10),
             log_factor: AtomicU32::new(10),
             decay_minutes: AtomicU32::new(1),
@@ -92,6 +103,9 @@ impl Budget {
         }
         let before = self.limit.swap(limit, Relaxed);
         let old = self.policy.swap(policy as u8, Relaxed);
+        if old != policy as u8 {
+            self.version.fetch_add(1, Release);
+        }
         if (before, old) != (limit, policy as u8) {
             if before != 0 && limit != 0 {
                 self.end_grace();
@@ -99,6 +113,52 @@ impl Budget {
             self.held_back.store(0, Relaxed);
             self.reserve.fetch_min(limit / RESERVE_PART, Relaxed);
         }
+    }
+
+    /// Sets which keys are never evicted. The rules hold for the next eviction.
+    pub(crate) fn set_exemptions(&self, rules: Option<Exemptions>) {
+        let mut current = self.exemptions.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.as_deref() != rules.as_ref() {
+            self.has_exemptions.store(rules.is_some(), Relaxed);
+            *current = rules.map(Arc::new);
+            self.version.fetch_add(1, Release);
+        }
+    }
+
+    pub(crate) fn exemptions(&self) -> Option<Arc<Exemptions>> {
+        self.exemptions.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    #[inline]
+    pub(crate) fn has_exemptions(&self) -> bool {
+        self.has_exemptions.load(Relaxed)
+    }
+
+    /// Returns the memory of exempt keys, in bytes.
+    pub(crate) fn exempt(&self) -> u64 {
+        self.exempt.load(Relaxed) as u64
+    }
+
+    /// Notes a change of the memory that exempt keys take in a shard or an index.
+    pub(crate) fn note_exempt(&self, before: usize, after: usize) {
+        // A decrease wraps around, which is a subtraction.
+        self.exempt.fetch_add(after.wrapping_sub(before), Relaxed);
+    }
+
+    /// Returns how much memory exempt keys may take; 0 if there is no limit or no rule.
+    pub(crate) fn ceiling(&self) -> u64 {
+        if self.has_exemptions() { ceiling_of(self.limit_in_force()) } else { 0 }
+    }
+
+    /// Returns whether `need` more bytes of exempt keys would exceed their ceiling.
+    #[inline]
+    pub(crate) fn exceeds_ceiling(&self, need: usize) -> bool {
+        self.has_exemptions() && (1..self.exempt() + need as u64).contains(&self.ceiling())
+    }
+
+    /// Returns the part of the limit that exempt keys leave.
+    pub(super) fn limit_of_cache(&self) -> u64 {
+        self.limit().saturating_sub(self.exempt())
     }
 
     /// Lets memory stay at an earlier, higher limit while keys migrate to other nodes. 0 ends that.
@@ -145,7 +205,8 @@ impl Budget {
     pub fn hold_back(&self, holes: u64) {
         let (limit, policy) = (self.limit(), self.policy());
         let evicts = !policy.is_volatile() && policy != Policy::NoEviction;
-        let most = if evicts { limit / HELD_BACK_PART } else { 0 };
+        // The cache must keep working beside exempt keys at their ceiling.
+        let most = if evicts { (limit / HELD_BACK_PART).min(self.limit_of_cache() / 2) } else { 0 };
         let beyond = holes.saturating_sub(self.tolerated_holes());
         self.held_back.store(beyond.saturating_mul(2).min(most), Relaxed);
     }
@@ -283,15 +344,22 @@ impl Budget {
         Policy::from_index(u64::from(self.policy.load(Relaxed)))
     }
 
-    /// Returns whether this is the policy. That takes fewer instructions than [`Budget::policy`].
-    pub(super) fn has_policy(&self, policy: Policy) -> bool {
-        self.policy.load(Relaxed) == policy as u8
+    #[inline]
+    pub(super) fn version(&self) -> u32 {
+        self.version.load(Acquire)
     }
 
     /// Returns whether a single allocation of `bytes` could ever fit.
     pub fn could_hold(&self, bytes: usize) -> bool {
         let limit = self.limit();
         limit == 0 || bytes as u64 <= limit
+    }
+
+    /// Returns whether a write of `bytes` would fit after the eviction of all keys that are not exempt.
+    pub(crate) fn could_fit(&self, bytes: usize) -> bool {
+        let (exempt, limit) = (self.exempt(), self.limit_in_force());
+        self.could_hold(bytes)
+            && (limit == 0 || exempt.saturating_add(bytes as u64) <= limit || self.keeps_all())
     }
 
     /// Returns the number of bytes that must be freed before `need` more fit.

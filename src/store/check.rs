@@ -43,6 +43,7 @@ impl Shard {
         let (mut all, mut handles) = (HashMap::new(), HashSet::new());
         let mut dbs = [DbStats::default(); TAGS];
         let (mut charged, mut listed) = (0, [0; list::COUNT]);
+        let (mut exempt, mut positions) = (0, vec![Vec::new(); TAGS]);
         let (mut untidy, mut compressed, mut saved) = (HashSet::new(), 0, 0);
         self.index.visit_all(|handle| {
             assert!(handles.insert(handle), "an entry is in the index once");
@@ -54,7 +55,13 @@ impl Shard {
                 db.expires_at_sum += u128::from(expires_at);
             }
             charged += entries.charge(handle);
-            listed[usize::from(meta.list())] += 1;
+            listed[usize::from(entries.list(handle))] += 1;
+            exempt += if entries.is_exempt(handle) { entries.charge(handle) } else { 0 };
+            positions[usize::from(meta.tag())].push(self.index.position(entries.hash(handle)));
+            if let Some((db, key)) = name(handle).filter(|_| self.has_current_marks()) {
+                let is_covered = self.exemptions().is_some_and(|rules| rules.covers(db, &key));
+                assert_eq!(entries.is_exempt(handle), is_covered, "marks of exempt keys");
+            }
             let found = self.index.find(entries.hash(handle), |other| other == handle);
             assert_eq!(found, Some(handle), "an entry is found by its hash");
             if entries.is_compressed(handle) {
@@ -81,7 +88,15 @@ impl Shard {
         assert_eq!(known.collect::<HashSet<_>>(), untidy, "collections that need upkeep");
         assert_eq!(handles.len() - all.len(), self.dead_keys() as usize, "entries of no database");
 
-        for number in 1..list::COUNT as u8 {
+        for (tag, mut positions) in (0..).zip(positions) {
+            positions.sort_unstable();
+            assert!(self.directory(tag).is_none_or(|it| it == positions), "directory {tag}");
+        }
+        let marked = self.eviction.order.ends(list::EXEMPT);
+        let expected = (exempt, listed[usize::from(list::EXEMPT)]);
+        assert_eq!((marked.bytes, marked.len), expected, "exempt entries");
+
+        for number in 1..list::EXEMPT {
             let ends = self.eviction.order.ends(number);
             let (mut handle, mut newer, mut bytes, mut len) = (ends.newest, NONE, 0, 0);
             while handle != NONE {

@@ -17,6 +17,7 @@ use super::classes::{CELL_BYTES_MAX, cell_size};
 use super::compression::codec::Compressed;
 use super::content::{Content, Input, TypeByte};
 use super::error::Error;
+use super::eviction::order::{EXEMPT_MARK, list};
 use super::hash::KeyHasher;
 use super::large::{Large, Slab};
 use super::meta::{EXPIRES_AT, META, Meta, NEWER, OLDER, STAMP, WHEEL_BEFORE, WHEEL_NEXT, word};
@@ -73,6 +74,20 @@ impl Entries {
 
     pub(super) fn set_meta(&mut self, handle: u32, meta: Meta) {
         self.arena.set_word(handle, META, meta.0);
+    }
+
+    /// Returns the list that counts the memory of an entry: that of its header, or [`list::EXEMPT`].
+    #[inline]
+    pub(super) fn list(&self, handle: u32) -> u8 {
+        match self.meta(handle).list() {
+            list::NONE if self.newer(handle) == EXEMPT_MARK => list::EXEMPT,
+            list => list,
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_exempt(&self, handle: u32) -> bool {
+        self.list(handle) == list::EXEMPT
     }
 
     pub(super) fn newer(&self, handle: u32) -> u32 {

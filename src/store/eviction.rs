@@ -71,6 +71,9 @@ pub(super) struct Eviction {
     ghosts: Ghosts,
     /// Set once keys have arrived from another server.
     anchors: Option<Box<Anchors>>,
+    /// Only keys that expire are in the lists. Beside exempt keys, all volatile policies need that: the lists are the only
+    /// place where they find a key to evict in bounded time.
+    orders_volatile: bool,
     /// Which of [`list::MAIN`] is in use.
     main: usize,
     change: Change,
@@ -85,6 +88,7 @@ impl Eviction {
             order: Order::default(),
             ghosts: Ghosts::default(),
             anchors: None,
+            orders_volatile: policy.orders_volatile(),
             main: 0,
             change: Change::Done,
             unlisted: false,
@@ -101,18 +105,23 @@ impl Eviction {
         self.ghosts.bytes()
     }
 
-    /// Starts a change of policy, which [`Eviction::proceed`] completes; a change during another one waits. Returns
-    /// whether it started.
-    pub(super) fn follow(&mut self, policy: Policy) -> bool {
-        if policy == self.policy || self.change != Change::Done {
+    /// Starts a change of policy, which [`Eviction::proceed`] completes. Returns false if it has to wait for an earlier
+    /// change.
+    pub(super) fn follow(&mut self, policy: Policy, has_exemptions: bool) -> bool {
+        let orders_volatile = policy.orders_volatile() || policy.is_volatile() && has_exemptions;
+        if policy == self.policy && orders_volatile == self.orders_volatile {
+            return true;
+        }
+        if self.change != Change::Done {
             return false;
         }
-        self.unlisted |= self.policy.orders_volatile();
+        self.unlisted |= self.orders_volatile;
         let newcomers = self.policy == Policy::AllkeysS3fifo;
-        if newcomers || self.policy.orders_volatile() != policy.orders_volatile() {
+        if newcomers || self.orders_volatile != orders_volatile {
             self.main = 1 - self.main;
             self.change = Change::Move;
         }
+        self.orders_volatile = orders_volatile;
         if policy != Policy::AllkeysS3fifo {
             self.ghosts.resize(0);
         }
@@ -146,7 +155,7 @@ impl Eviction {
                                 self.order.push_oldest(entries, self.current(), handle);
                             }
                         }
-                        None if self.unlisted && !self.policy.orders_volatile() => {
+                        None if self.unlisted && !self.orders_volatile => {
                             self.change = Change::Gather(0);
                         }
                         None => self.change = Change::Done,
@@ -156,7 +165,7 @@ impl Eviction {
                     let mut found: smallvec::SmallVec<[u32; 32]> = smallvec::SmallVec::new();
                     let next = index.scan(position, entries, |handle| found.push(handle));
                     for handle in found {
-                        if entries.meta(handle).list() == list::NONE {
+                        if entries.list(handle) == list::NONE {
                             self.order.push_oldest(entries, self.current(), handle);
                         }
                     }
@@ -168,9 +177,25 @@ impl Eviction {
         self.change != Change::Done
     }
 
-    /// Adds a new entry to its list.
+    /// Marks an entry as exempt, or makes it the next one to evict: its place in the order is not known.
+    pub(super) fn set_exempt(&mut self, entries: &mut Entries, handle: u32, is_exempt: bool) {
+        if is_exempt {
+            return self.order.mark(entries, handle);
+        }
+        self.order.remove(entries, handle);
+        if self.wants(entries, handle) {
+            self.order.push_oldest(entries, self.current(), handle);
+        }
+    }
+
+    /// Returns the number of entries in the lists.
+    pub(super) fn listed(&self) -> usize {
+        [list::SMALL, self.current(), self.former()].map(|it| self.order.ends(it).len).iter().sum()
+    }
+
+    /// Adds a new entry, which is not exempt, to its list.
     pub(super) fn inserted(&mut self, entries: &mut Entries, handle: u32, hash: u64) {
-        if !self.wants(entries, handle) {
+        if self.orders_volatile && !entries.meta(handle).expires() {
             return;
         }
         if self.policy != Policy::AllkeysS3fifo {
@@ -270,7 +295,7 @@ impl Eviction {
         }
     }
 
-    /// Returns the key to evict next, if the policy has any.
+    /// Returns the key to evict next, if the policy has any. It is never one that is marked as exempt.
     pub(super) fn victim(
         &mut self,
         entries: &mut Entries,
@@ -282,7 +307,7 @@ impl Eviction {
         self.order.settle(entries);
         if budget.policy().is_volatile() && !self.policy.is_volatile() {
             // The configured policy waits for the previous change, but the keys that it protects must stay already.
-            return wheel.soonest(entries, PROBES_MAX);
+            return wheel.soonest(entries, PROBES_MAX).filter(|&it| !entries.is_exempt(it));
         }
         let victim = match self.policy {
             Policy::AllkeysLru
@@ -297,7 +322,8 @@ impl Eviction {
                     self.sampled(entries, index, wheel, budget.samples(), Entries::expires_at);
                 let candidates =
                     wheel.soonest(entries, budget.samples()).into_iter().chain(sampled);
-                candidates.min_by_key(|&handle| entries.expires_at(handle))
+                let evictable = candidates.filter(|&handle| !entries.is_exempt(handle));
+                evictable.min_by_key(|&handle| entries.expires_at(handle))
             }
             Policy::AllkeysRandom | Policy::VolatileRandom => {
                 self.sampled(entries, index, wheel, 1, |_, _| fastrand::u64(..))
@@ -307,9 +333,16 @@ impl Eviction {
                 self.sampled(entries, index, wheel, budget.samples(), rank)
             }
         };
+        if victim.is_some() {
+            return victim;
+        }
+        // A sample may have had only exempt keys.
+        let has_only_evictable = self.orders_volatile || !self.policy.is_volatile();
+        let oldest = has_only_evictable.then(|| self.oldest(entries)).flatten();
         // Soon after a change of the policy, most keys that expire may not be in its list yet.
-        let expires_soonest = || wheel.soonest(entries, PROBES_MAX);
-        victim.or_else(|| self.policy.is_volatile().then(expires_soonest).flatten())
+        let expires_soonest =
+            || wheel.soonest(entries, PROBES_MAX).filter(|&handle| !entries.is_exempt(handle));
+        oldest.or_else(|| self.policy.is_volatile().then(expires_soonest).flatten())
     }
 
     /// Returns what the LFU policies and `volatile-ttl` compare keys by: the lowest is evicted first.
@@ -389,7 +422,8 @@ impl Eviction {
         (oldest != NONE).then_some(oldest)
     }
 
-    /// Returns the key with the lowest `score` among at least `samples` random ones.
+    /// Returns the key with the lowest `score` among at least `samples` random ones, unless those are hard to find among
+    /// exempt keys.
     fn sampled(
         &self,
         entries: &Entries,
@@ -398,9 +432,13 @@ impl Eviction {
         samples: usize,
         mut score: impl FnMut(&Entries, u32) -> u64,
     ) -> Option<u32> {
+        if self.listed() * RARE < self.order.ends(list::EXEMPT).len {
+            return None;
+        }
         if self.policy.is_volatile() && wheel.len() * RARE <= index.len() {
             let candidates = wheel.sample(entries, samples, |bound| fastrand::usize(..bound));
-            return candidates.min_by_key(|&handle| score(entries, handle));
+            let evictable = candidates.filter(|&handle| !entries.is_exempt(handle));
+            return evictable.min_by_key(|&handle| score(entries, handle));
         }
         let (mut best, mut seen) = (None, 0);
         // Whole buckets: their keys have only hash bits in common, and are found together.
@@ -408,7 +446,8 @@ impl Eviction {
             index.visit_random(
                 |bound| fastrand::u32(..bound),
                 |handle| {
-                    if self.policy.is_volatile() && !entries.meta(handle).expires() {
+                    let stays = self.policy.is_volatile() && !entries.meta(handle).expires();
+                    if stays || entries.is_exempt(handle) {
                         return;
                     }
                     seen += 1;
@@ -424,7 +463,8 @@ impl Eviction {
         }
         // If only few keys expire, the sample may have none of them.
         let found = best.map(|(_, handle)| handle);
-        found.or_else(|| self.policy.is_volatile().then(|| wheel.soonest(entries, 1)).flatten())
+        let soonest = || wheel.soonest(entries, 1).filter(|&handle| !entries.is_exempt(handle));
+        found.or_else(|| self.policy.is_volatile().then(soonest).flatten())
     }
 
     fn renew(&mut self, entries: &mut Entries, handle: u32) {
@@ -441,7 +481,7 @@ impl Eviction {
 
     /// Returns whether the policy has this entry in its lists.
     fn wants(&self, entries: &Entries, handle: u32) -> bool {
-        !self.policy.orders_volatile() || entries.meta(handle).expires()
+        (!self.orders_volatile || entries.meta(handle).expires()) && !entries.is_exempt(handle)
     }
 
     pub(super) fn current(&self) -> u8 {

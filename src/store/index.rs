@@ -238,6 +238,15 @@ impl Index {
         }
     }
 
+    /// Returns the position of the entry with this hash.
+    pub(super) fn position(&self, hash: u64) -> u32 {
+        let within = (hash as u32).reverse_bits();
+        match self.groups {
+            None => within,
+            Some(_) => start_of(group_of(hash)) | within >> GROUP_BITS,
+        }
+    }
+
     /// Prefetches the bucket at a position.
     pub(super) fn prefetch_at(&self, position: u32) {
         let (group, within) = self.split_position(position);

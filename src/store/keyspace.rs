@@ -2,6 +2,7 @@
 
 mod atomic;
 mod compress;
+mod exempt;
 mod extensions;
 mod journal;
 mod locks;
@@ -66,6 +67,8 @@ pub struct Keyspace<'a> {
     pub admits_all: bool,
     /// Writes that do not fit are refused, whatever the policy.
     pub(crate) forbids_eviction: bool,
+    /// Writes copy keys from a file or another node, so the ceiling of exempt keys does not apply.
+    pub(crate) is_copying: bool,
     /// The keys that were evicted to make room for writes.
     pub(crate) evicted: u64,
     /// Writes do not remove expired fields first, as records of the journal do that.
@@ -103,6 +106,7 @@ impl<'a> Keyspace<'a> {
             garbage: Vec::new(),
             has_skipped: false,
             forbids_eviction: false,
+            is_copying: false,
             evicted: 0,
             admits_all: false,
             is_replaying: false,

@@ -2,6 +2,8 @@
 
 mod change;
 mod compress;
+mod directories;
+mod exempt;
 mod flush;
 mod journal;
 mod lookup;
@@ -33,6 +35,7 @@ use super::upkeep::Upkeep;
 use super::usage::{Key, Usage, Use};
 use super::wheel::Wheel;
 use super::{Budget, Policy};
+use crate::collections::Kind;
 use std::sync::Arc;
 
 /// Maximum number of entries that one operation moves out of sparse runs.
@@ -101,6 +104,10 @@ pub struct Shard {
     /// Since start or `CONFIG RESETSTAT`.
     pub stats: ShardStats,
     pub(super) tags: Tags,
+    directories: directories::Directories,
+    exempt: exempt::Exempt,
+    /// The version of the policy and the exemptions that the shard has adopted.
+    followed: u32,
     /// Of collections.
     pub(super) upkeep: Upkeep,
     /// Clients to notify when keys change.
@@ -158,6 +165,9 @@ impl Shard {
             charged_garbage: 0,
             stats: ShardStats::default(),
             tags: Tags::new(),
+            directories: directories::Directories::default(),
+            exempt: exempt::Exempt::default(),
+            followed: 0,
             upkeep: Upkeep::default(),
             followers: readers::Followers::default(),
             dbs: [DbStats::default(); TAGS],
@@ -172,7 +182,7 @@ impl Shard {
             pace: uses::Pace::default(),
             parts,
         };
-        shard.charge(budget);
+        shard.adopt_policy(budget);
         shard
     }
 
@@ -306,8 +316,12 @@ impl Shard {
         self.touched(hash, content.tag, content.key);
         let handle = self.entries.create(content, super::eviction::stamp::new(now));
         self.index.insert(hash, handle, &self.entries);
-        self.eviction.inserted(&mut self.entries, handle, hash);
-        self.dbs[usize::from(content.tag)].keys += 1;
+        if self.is_covered(content.tag, content.key) {
+            self.eviction.set_exempt(&mut self.entries, handle, true);
+        } else {
+            self.eviction.inserted(&mut self.entries, handle, hash);
+        }
+        self.enter(content.tag, hash);
         if content.expires_at != 0 {
             self.schedule(handle, content.tag, content.expires_at, now);
         }
@@ -334,11 +348,11 @@ impl Shard {
         self.end_upkeep(handle);
         let name = Name { hash, tag, key: self.entries.key(handle) };
         self.followers.touch(&self.parts, &self.tags, name, None);
-        self.eviction.order.unlink(&mut self.entries, handle);
+        self.eviction.order.remove(&mut self.entries, handle);
         if expires_at != 0 {
             self.unschedule(handle, tag, expires_at);
         }
-        self.dbs[usize::from(tag)].keys -= 1;
+        self.strike(tag, hash);
         self.stats.changes += 1;
         let freed = self.entries.destroy(handle);
         self.discard(freed);
@@ -352,10 +366,8 @@ impl Shard {
         if self.free_dead(budget) || self.expire_one(now, WHEEL_STEPS, budget) {
             return true;
         }
-        let Shard { entries, index, eviction, wheel, .. } = self;
-        let Some(handle) = eviction.victim(entries, index, wheel, now, budget) else {
-            return false;
-        };
+        let Some(handle) = self.victim(now, budget) else { return false };
+        let Shard { entries, eviction, .. } = self;
         let (hash, db) = (entries.hash(handle), self.tags.db(entries.meta(handle).tag()));
         let Some(db) = db else {
             self.remove_dead(handle, hash, budget);
@@ -369,9 +381,19 @@ impl Shard {
             let name = self.entries.key(handle);
             self.parts.usage.count(Key { db, name, hash }, Use::Evicted);
         }
+        if self.entries.meta(handle).may_be_collection() && self.is_queue(handle) {
+            let name = self.entries.key(handle);
+            self.parts.usage.queues.note_eviction(Key { db, name, hash }, now);
+        }
         self.parts.events.notify(Classes::EVICTED, "evicted", db, self.entries.key(handle));
         self.as_server(|shard| shard.remove(handle, Some(hash), budget));
         true
+    }
+
+    /// Returns whether an entry has a type for whose elements clients can wait.
+    fn is_queue(&self, handle: u32) -> bool {
+        let kind = self.entries.lazy(handle).kind();
+        [Kind::List, Kind::Zset, Kind::Stream].iter().any(|queue| kind == *queue)
     }
 
     /// Returns for how long the next key to evict has not been used, in seconds, as far as the policy orders keys by
@@ -420,10 +442,11 @@ impl Shard {
     }
 
     /// Does part of the deferred work: compacts, removes entries of flushed databases, and relists entries after a
-    /// change of policy. Returns whether there is more.
+    /// change of the policy or the exemptions. Returns whether there is more.
     pub(super) fn clean_up(&mut self, budget: &Budget) -> bool {
         let mut more = self.eviction.proceed(&mut self.entries, &self.index, MOVES_PER_TICK);
         more |= self.sweep_dead(budget);
+        more |= self.review_some();
         if !self.followers.watched.is_empty() {
             self.followers.watched.prune(WATCHED_PER_TICK);
         }
@@ -432,7 +455,7 @@ impl Shard {
         self.report_saved(budget);
         self.charge(budget);
         // If the policy was changed again meanwhile, that change is next.
-        more || moved == MOVES_PER_TICK || self.eviction.policy() != budget.policy()
+        more || moved == MOVES_PER_TICK || self.followed != budget.version()
     }
 
     /// Frees a large value: at once, or after the shard is unlocked if it takes long.
@@ -455,6 +478,10 @@ impl Shard {
         let garbage = self.upkeep.garbage();
         if garbage != self.charged_garbage {
             budget.note_garbage(std::mem::replace(&mut self.charged_garbage, garbage), garbage);
+        }
+        let exempt = self.exempt_bytes();
+        if exempt != self.exempt.charged {
+            budget.note_exempt(std::mem::replace(&mut self.exempt.charged, exempt), exempt);
         }
     }
 

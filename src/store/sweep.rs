@@ -85,6 +85,17 @@ impl ScanCursor {
         }
     }
 
+    /// Advances to where a database may have its next key in the current shard. Returns false if it has no further key
+    /// there: the cursor has then left the shard.
+    pub(super) fn skip_to_key(&mut self, shard: &Shard, db: u8) -> bool {
+        let next = shard.next_position_of(db, self.position);
+        match next {
+            Some(next) => self.position = next,
+            None => self.end_shard(),
+        }
+        next.is_some()
+    }
+
     /// Advances to the next shard, or to the end.
     fn end_shard(&mut self) {
         *self = ScanCursor::start_of(if self.is_of_one_shard { SHARDS } else { self.shard + 1 });
@@ -119,6 +130,12 @@ impl<'a> Limit<'a> {
                 None => scan_at.end_shard(),
             }
         }
+    }
+
+    /// Returns whether a cursor is within the limit.
+    pub(super) fn contains(self, scan_at: ScanCursor) -> bool {
+        let slots = self.slots.filter(|_| self.by_slot);
+        slots.is_none_or(|slots| scan_at.slot().is_some_and(|slot| slots.has(slot)))
     }
 
     /// Returns whether a key at a cursor within the limit is in one of the slots.

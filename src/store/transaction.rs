@@ -25,7 +25,7 @@ impl Keyspace<'_> {
         match store.budget.policy() {
             Policy::NoEviction => self.free_room(total),
             policy if policy.is_volatile() => self.make_room(total),
-            _ if !store.budget.could_hold(grown) => Err(Error::OutOfMemory),
+            _ if !store.budget.could_fit(grown) => Err(Error::OutOfMemory),
             // Nothing is evicted for growth yet: the write may fail, for example because the value is of another type.
             _ => self.make_room(largest),
         }

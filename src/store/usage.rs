@@ -11,12 +11,12 @@ mod prefix;
 pub use big::{BigKey, Size};
 pub(super) use curve::Found;
 pub use hot::HotKey;
+pub(crate) use hot::HotKeys;
 pub use prefix::{ByPrefix, OTHER, PrefixUse, Separator};
 
 use super::DATABASES_MAX;
 use big::BigKeys;
 use curve::Curve;
-use hot::HotKeys;
 use prefix::Prefixes;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -63,16 +63,16 @@ pub(super) enum Use {
 
 /// A key to be recorded.
 #[derive(Clone, Copy)]
-pub(super) struct Key<'a> {
-    pub(super) db: u8,
-    pub(super) name: &'a [u8],
-    pub(super) hash: u64,
+pub(crate) struct Key<'a> {
+    pub(crate) db: u8,
+    pub(crate) name: &'a [u8],
+    pub(crate) hash: u64,
 }
 
 impl Key<'_> {
     /// Returns the key's identifier in the curve: the upper bits decide whether it is tracked, the lowest hold the
     /// database.
-    fn id(self) -> u64 {
+    pub(super) fn id(self) -> u64 {
         const DBS: u64 = DATABASES_MAX as u64;
         self.hash / DBS * DBS + u64::from(self.db) % DBS
     }
@@ -91,6 +91,7 @@ pub struct Usage {
     rearm: AtomicU32,
     /// When the biggest keys were confirmed last.
     confirmed_ms: AtomicU64,
+    pub(crate) queues: super::queues::Queues,
 }
 
 #[derive(Default)]
@@ -128,6 +129,7 @@ impl Usage {
             seen: Mutex::default(),
             rearm: AtomicU32::new(0),
             confirmed_ms: AtomicU64::new(0),
+            queues: super::queues::Queues::new(),
         };
         usage.configure(Settings { sampled: 256, curve: true, separator: Separator::default() });
         usage

@@ -51,6 +51,42 @@ fn random(store: &Store, db: u8, now: u64) -> Option<String> {
     }
 }
 
+/// Counts the keys of a walk, and the entries that it has passed.
+#[derive(Default)]
+struct Effort {
+    keys: usize,
+    passed: usize,
+}
+
+impl Visitor for Effort {
+    fn visit(&mut self, _: Visited<'_>) {
+        self.keys += 1;
+    }
+
+    fn continues(&mut self, passed: usize) -> bool {
+        self.passed += passed;
+        true
+    }
+}
+
+#[test]
+fn a_small_database_costs_little_beside_a_large_one() {
+    for store in [Store::new(0, Policy::AllkeysLru), Store::by_slot(0, Policy::AllkeysLru)] {
+        (0..10).for_each(|key| put(&store, 1, &format!("early{key}"), ""));
+        (0..30_000).for_each(|key| put(&store, 0, &key.to_string(), ""));
+        (0..10).for_each(|key| put(&store, 1, &format!("late{key}"), ""));
+        let (mut scan_at, mut effort) = (ScanCursor::default(), Effort::default());
+        while !scan_at.is_end() {
+            store.lock_none(1, 1000).visit(&mut scan_at, &mut effort);
+        }
+        assert!(effort.keys == 20 && effort.passed < 1000, "{}, {}", effort.keys, effort.passed);
+        flush(&store, 1);
+        (0..SHARDS).for_each(|shard| _ = store.lock_none(0, 1000).sweep_dead(shard));
+        assert_eq!(dead(&store), 0);
+        check(&store);
+    }
+}
+
 #[test]
 fn a_database_can_be_flushed_again_and_again_beside_others() {
     let store = Store::new(0, Policy::AllkeysLru);

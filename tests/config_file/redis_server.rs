@@ -16,6 +16,24 @@ fn the_version_is_that_of_info() {
     }
 }
 
+#[test]
+fn the_version_can_be_set() {
+    let home = Home::new("redis-version 8.2.1");
+    let server = home.server(&[FILE]);
+    let conn = &mut server.conn();
+    has(&conn.cmd("INFO server").text(), "redis_version:8.2.1\r");
+    assert_eq!(conn.cmd("CONFIG SET redis-version 8.8.0"), ok());
+    assert_eq!(conn.cmd("HELLO 2").field("version").unwrap().text(), "8.8.0");
+    has(&conn.cmd("CONFIG SET redis-version 8").text(), "expected three numbers");
+
+    let link = home.path("valkey-server");
+    symlink(env!("CARGO_BIN_EXE_larder"), &link).unwrap();
+    let valkey = |args: &[&str]| larder_of(link.to_str().unwrap(), args);
+    has(&run(&mut valkey(&["-v"]), b"").ok(), "v=7.4.0 ");
+    has(&run(&mut valkey(&["--redis-version", "8.0.0", "-v"]), b"").ok(), "v=8.0.0 ");
+    has(&run(valkey(&["--version"]).env("LARDER_REDIS_VERSION", "9.1.0"), b"").ok(), "v=9.1.0 ");
+}
+
 /// Kills the process of a pidfile, unless the process has removed the file.
 struct Daemon(PathBuf);
 

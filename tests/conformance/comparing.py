@@ -145,6 +145,19 @@ def compare_pending(mine, theirs):
     return [[*entry[:2], *entry[3:]] for entry in mine] == [[*entry[:2], *entry[3:]] for entry in theirs]
 
 
+def compare_claimed(mine, theirs):
+    """Compares replies of XREADGROUP with CLAIM, whose entries are id, fields, idle time and deliveries."""
+
+    def timeless(reply):
+        items = content(reply)
+        if items is None:
+            return reply
+        is_entry = len(items) == 4 and isinstance(items[2], int)
+        return kind(reply), [item > 10**12 if is_entry and at == 2 else timeless(item) for at, item in enumerate(items)]
+
+    return timeless(unsigned(mine)) == timeless(unsigned(theirs))
+
+
 COMPARISONS = {None: same} | {name[8:]: value for name, value in list(globals().items()) if name.startswith("compare_")}
 COMPARISONS |= {"seconds": near(1), "milliseconds": near(1000)}
 

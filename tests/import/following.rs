@@ -85,7 +85,11 @@ const WRITES: &str = "MSET w1 3 w2 2 w3 1; MSETNX n1 a n2 b; DEL n1 number; RENA
     XADD events MAXLEN ~ 10 LIMIT 100 * f v; XTRIM events MINID ~ 200 LIMIT 100; FUNCTION DELETE first";
 
 /// Only newer servers have these commands or options.
-const NEWER_WRITES: [&str; 14] = [
+const NEWER_WRITES: [&str; 18] = [
+    "INCREX limited BYINT 3 UBOUND 9 EX 5000",
+    "ZUNIONSTORE counted 2 zset set AGGREGATE COUNT",
+    "XNACK events g FAIL IDS 2 299-1 300-1 FORCE",
+    "XREADGROUP GROUP g late COUNT 1 CLAIM 99999999 STREAMS events >",
     "MSETEX 2 e1 a e2 b NX EX 5000",
     "MSETEX 2 e1 c e2 d XX KEEPTTL",
     "SET e1 e IFEQ c",

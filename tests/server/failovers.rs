@@ -266,6 +266,31 @@ fn with_users_logs_and_a_full_cache() {
 }
 
 #[test]
+fn exempt_keys_beside_a_cache_that_is_overwritten() {
+    let (site, stop) = (Site::new(), Stop::default());
+    let is_stopped = stop.flag();
+    let addresses = [1, 2, 3].map(|number| site.addr(number));
+    // Without their rule, these writes would evict a client's keys between two of its steps.
+    let overwrite = move || {
+        for addr in addresses.iter().cycle().take_while(|_| !is_stopped.load(Relaxed)) {
+            let Some(mut conn) = Conn::try_tcp(addr) else { continue };
+            let key = format!("cache:{}", fastrand::u64(..));
+            conn.send(&format!("SETRANGE {key} 200000 x"));
+            conn.try_read(Duration::from_millis(100));
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    };
+    // The keys of the clients begin with a digit, or with one of these.
+    let rules =
+        String::from_iter("0123456789b{".chars().map(|it| format!(" --noevict-prefixes {it}")));
+    let flags = format!(
+        "--appendonly yes --maxmemory 8mb --maxmemory-policy allkeys-random --compression no{rules}"
+    );
+    let setup = |_: &mut Conn| drop(std::thread::spawn(overwrite));
+    outlast(&site, &flags, setup, &[Fault::Kill, Fault::Restart]);
+}
+
+#[test]
 fn blocked_clients_wait_while_their_server_cannot_confirm_the_users() {
     let site = Site::new();
     let servers = site.three("--standby-timeout 5000");

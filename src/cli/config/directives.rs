@@ -7,7 +7,7 @@ use crate::cli::values::{boolean, of_param};
 use crate::cli::variables::{DIRECTIVE, distance};
 use crate::command;
 use crate::config::file::{Content, Directive, canonical};
-use crate::config::{Access, Effect, Kind, PARAMS, Param, Scope};
+use crate::config::{Access, Effect, Kind, PARAMS, Param, Scope, Trait};
 use crate::config::{find, join_address, port_of, split_addresses};
 use crate::extensions::replaces_module;
 use crate::resp::renames::{Name, Renames};
@@ -179,8 +179,9 @@ impl Meaning {
         };
         let adds_up = matches!(
             name.as_str(),
-            "save" | "client-output-buffer-limit" | "rename-command" | "join" | "colocate"
-        ) || name == "nodes" && role == "coordinator";
+            "save" | "client-output-buffer-limit" | "rename-command" | "join"
+        ) || find(name.as_bytes()).is_some_and(|param| param.has(Trait::AddsUp))
+            || name == "nodes" && role == "coordinator";
         let all = self.content.values.entry(name.clone()).or_default();
         if adds_up && !value.is_empty() && !all.is_empty() {
             all.extend([" ", value.as_str()]);

@@ -2,6 +2,10 @@
 //!
 //! A removed consumer may have had millions of pending entries. They disappear at once, but are freed in small steps,
 //! so that other clients are not blocked. Until then, they are still in this map, which skips them.
+//!
+//! XNACK releases an entry: it stays pending, but belongs to nobody. XREADGROUP with CLAIM takes the released entries
+//! first, and then those that were delivered longest ago. That order is a second map, which a group gets when it is
+//! first needed, so that other groups do not pay for it.
 
 use super::Id;
 use super::runs::Runs;
@@ -12,15 +16,64 @@ use crate::collections::shared;
 /// Entries of removed consumers that are freed at once, in about 0.1 ms.
 const SLICE: usize = if cfg!(test) { 8 } else { 512 };
 
+/// The consumer of a released entry.
+pub(super) const NOBODY: u64 = u64::MAX;
+
 /// The delivery of an entry.
 #[derive(Clone, Copy)]
 pub(super) struct Delivery {
     /// The number of the consumer it belongs to.
     pub(super) consumer: u64,
-    /// When it was delivered last.
+    /// When it was delivered last. Of a released entry: its place in the order of release.
     pub(super) time: u64,
     /// How often it was delivered.
     pub(super) count: u64,
+}
+
+impl Delivery {
+    pub(super) fn is_released(&self) -> bool {
+        self.consumer == NOBODY
+    }
+
+    /// Returns when it was delivered last. As in Redis, a released entry counts as idle since 1970.
+    pub(super) fn delivered_at(&self) -> u64 {
+        if self.is_released() { 0 } else { self.time }
+    }
+}
+
+/// The place of an entry in the order of claiming.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Age {
+    is_owned: bool,
+    time: u64,
+    id: Id,
+}
+
+impl Age {
+    fn of(id: Id, delivery: &Delivery) -> Self {
+        Age { is_owned: !delivery.is_released(), time: delivery.time, id }
+    }
+}
+
+/// All pending entries in the order of claiming.
+#[derive(Clone, Default)]
+struct Ages {
+    order: Runs<Age, ()>,
+    released: usize,
+}
+
+impl Ages {
+    const BYTES: usize = size_of::<Self>();
+
+    fn add(&mut self, id: Id, delivery: &Delivery, heap: &mut usize) {
+        self.order.insert(Age::of(id, delivery), (), heap);
+        self.released += usize::from(delivery.is_released());
+    }
+
+    fn remove(&mut self, id: Id, delivery: &Delivery, heap: &mut usize) {
+        self.order.remove(Age::of(id, delivery), heap);
+        self.released -= usize::from(delivery.is_released());
+    }
 }
 
 /// The entries that were delivered and not acknowledged.
@@ -31,11 +84,18 @@ pub(super) struct Deliveries {
     removed: Vec<(u64, Runs<Id, ()>)>,
     /// The number of entries in `all` that belong to removed consumers.
     gone: usize,
+    /// Has the same entries as `all`. It exists if an entry is released.
+    ages: Option<Box<Ages>>,
 }
 
 impl Clone for Deliveries {
     fn clone(&self) -> Self {
-        Deliveries { all: self.all.clone(), removed: shared::copy(&self.removed), gone: self.gone }
+        Deliveries {
+            all: self.all.clone(),
+            removed: shared::copy(&self.removed),
+            gone: self.gone,
+            ages: self.ages.clone(),
+        }
     }
 }
 
@@ -74,18 +134,55 @@ impl Deliveries {
 
     /// Sets the delivery of an entry. Returns the previous one.
     pub(super) fn set(&mut self, id: Id, delivery: Delivery, heap: &mut usize) -> Option<Delivery> {
-        let Some(before) = self.all.get_mut(id) else {
+        if delivery.is_released() {
+            self.order_by_age(heap);
+        }
+        let before = self.all.get_mut(id).map(|before| std::mem::replace(before, delivery));
+        if before.is_none() {
             self.all.insert(id, delivery, heap);
-            return None;
-        };
-        let before = std::mem::replace(before, delivery);
-        self.unless_gone(before)
+        }
+        if let Some(ages) = &mut self.ages {
+            before.inspect(|before| ages.remove(id, before, heap));
+            ages.add(id, &delivery, heap);
+        }
+        self.unless_gone(before?)
     }
 
     /// Removes an entry.
     pub(super) fn remove(&mut self, id: Id, heap: &mut usize) -> Option<Delivery> {
         let removed = self.all.remove(id, heap)?;
+        self.ages.iter_mut().for_each(|ages| ages.remove(id, &removed, heap));
         self.unless_gone(removed)
+    }
+
+    /// Keeps the order of claiming from now on. Returns whether that is new.
+    pub(super) fn order_by_age(&mut self, heap: &mut usize) -> bool {
+        if self.ages.is_some() {
+            return false;
+        }
+        let mut sorted: Vec<_> = self.all.iter().map(|(id, it)| Age::of(*id, it)).collect();
+        sorted.sort_unstable();
+        let ages = self.ages.insert(Box::default());
+        *heap += allocated(Ages::BYTES);
+        sorted.into_iter().for_each(|age| ages.order.insert(age, (), heap));
+        true
+    }
+
+    /// Returns the entries in the order of claiming, or `None` before [`Deliveries::order_by_age`].
+    pub(super) fn by_age(&self) -> Option<impl Iterator<Item = (Id, &Delivery)>> {
+        let order = self.ages.as_ref()?.order.iter();
+        Some(order.filter_map(|(age, ())| Some((age.id, self.get(age.id)?))))
+    }
+
+    pub(super) fn released_len(&self) -> usize {
+        self.ages.as_ref().map_or(0, |ages| ages.released)
+    }
+
+    /// Returns the place behind all released entries.
+    pub(super) fn next_release(&self) -> u64 {
+        let end = Age { is_owned: false, time: u64::MAX, id: Id::MAX };
+        let last = self.ages.as_ref().and_then(|ages| ages.order.back_from(end).next());
+        last.map_or(0, |(age, ())| age.time.saturating_add(1))
     }
 
     /// Returns a delivery that is no longer in `all`, unless it belonged to a removed consumer.
@@ -115,7 +212,8 @@ impl Deliveries {
 
     /// Returns the memory of the entries of removed consumers: here, and among the ids of each.
     pub(super) fn garbage_bytes(&self) -> usize {
-        self.gone * (size_of::<(Id, Delivery)>() + size_of::<(Id, ())>())
+        let age = if self.ages.is_some() { size_of::<Age>() } else { 0 };
+        self.gone * (size_of::<(Id, Delivery)>() + size_of::<(Id, ())>() + age)
     }
 
     /// Frees some entries of a consumer that was removed.
@@ -129,7 +227,9 @@ impl Deliveries {
         for (id, ()) in ids.cut_front(SLICE, heap).iter() {
             // Other consumers may have claimed the entry since.
             if self.all.get(*id).is_some_and(|delivery| delivery.consumer == *number) {
-                self.all.remove(*id, heap);
+                if let (Some(removed), Some(ages)) = (self.all.remove(*id, heap), &mut self.ages) {
+                    ages.remove(*id, &removed, heap);
+                }
                 self.gone -= 1;
             }
         }
@@ -153,7 +253,9 @@ impl Deliveries {
     /// Returns the number of bytes allocated on the heap.
     pub(super) fn heap_bytes(&self) -> usize {
         let removed = self.removed.iter().map(|(_, ids)| ids.heap_bytes());
-        self.all.heap_bytes() + self.removed_bytes() + removed.sum::<usize>()
+        let ages =
+            self.ages.as_ref().map_or(0, |it| allocated(Ages::BYTES) + it.order.heap_bytes());
+        self.all.heap_bytes() + self.removed_bytes() + removed.sum::<usize>() + ages
     }
 
     /// Frees a part of it, and returns whether there is more.
@@ -164,13 +266,17 @@ impl Deliveries {
             }
             self.forget(self.removed.len() - 1, heap);
         }
-        self.all.free_slice(budget, heap)
+        self.ages.as_mut().is_some_and(|ages| ages.order.free_slice(budget, heap))
+            || self.all.free_slice(budget, heap)
     }
 }
 
 impl Relocate for Deliveries {
     fn relocate(&mut self, cursor: &mut Cursor) {
-        self.all.relocate(cursor);
+        match &mut self.ages {
+            Some(ages) => cursor.all([&mut self.all, &mut ages.order]),
+            None => cursor.all([&mut self.all]),
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Delivery of entries to the consumers of a group.
 
-use super::deliveries::Delivery;
-use super::group::{Consumer, Group};
+use super::deliveries::{Delivery, NOBODY};
+use super::group::{Consumer, Group, Reclaimed};
 use super::{Entry, Id, Log};
 
 /// A mutable reference to a group.
@@ -40,6 +40,11 @@ pub struct Claimed<'a> {
     pub deleted: Vec<Id>,
 }
 
+/// Increments a delivery count. Clients read counts as signed, so the greatest one stays.
+fn once_more(count: u64) -> u64 {
+    if count == i64::MAX as u64 { count } else { count.wrapping_add(1) }
+}
+
 impl<'a> GroupMut<'a> {
     /// Sets the last id that counts as delivered, and how many entries were read until then, if that is known.
     pub fn set_id(&mut self, last: Id, read: Option<i64>) {
@@ -66,6 +71,58 @@ impl<'a> GroupMut<'a> {
         };
         self.deliver(id, Delivery { consumer, time, count });
         true
+    }
+
+    /// Makes an entry pending as a released one, at this place in the order of release, or else as the last. Returns
+    /// false if the entry is already pending.
+    pub(crate) fn assign_released(&mut self, id: Id, place: Option<u64>, count: u64) -> bool {
+        let is_new = self.group.pending.get(id).is_none();
+        if is_new {
+            let time = place.unwrap_or_else(|| self.group.pending.next_release());
+            self.deliver(id, Delivery { consumer: NOBODY, time, count });
+        }
+        is_new
+    }
+
+    /// Takes a pending entry from its consumer, so that any consumer may claim it at once. `count` returns the new
+    /// delivery count for the old one. With `force`, any entry of the stream becomes pending. Returns whether the entry
+    /// is released.
+    pub(crate) fn release(&mut self, id: Id, count: impl FnOnce(u64) -> u64, force: bool) -> bool {
+        let before = match self.group.pending.get(id) {
+            Some(delivery) => delivery.count,
+            None if force && self.log.get(id).is_some() => 0,
+            None => return false,
+        };
+        let time = self.group.pending.next_release();
+        self.deliver(id, Delivery { consumer: NOBODY, time, count: count(before) });
+        true
+    }
+
+    /// Prepares the group for [`GroupMut::claim_idle`]. Returns whether that has changed its memory.
+    pub(crate) fn order_by_age(&mut self) -> bool {
+        self.group.pending.order_by_age(self.heap)
+    }
+
+    /// Transfers `count` entries at most to a consumer: first the released ones, then those that were delivered at
+    /// least `min_idle` milliseconds ago, the oldest first.
+    pub(crate) fn claim_idle(
+        &mut self,
+        consumer: &[u8],
+        min_idle: u64,
+        count: usize,
+        now: u64,
+    ) -> Vec<Reclaimed<'a>> {
+        self.order_by_age();
+        let idle = self.group.idle(self.log, min_idle, now).into_iter().flatten();
+        let claimed: Vec<_> = idle.take(count).collect();
+        let consumer = self.consumer(consumer, now, !claimed.is_empty());
+        for it in &claimed {
+            self.deliver(
+                it.entry.id,
+                Delivery { consumer, time: now, count: once_more(it.deliveries) },
+            );
+        }
+        claimed
     }
 
     /// Removes a consumer with its pending entries, and returns how many it had; `None` if there is no such consumer.
@@ -162,7 +219,7 @@ impl<'a> GroupMut<'a> {
         let entries: Vec<_> = ids.take(count).map(|id| (id, self.log.get(id))).collect();
         for (id, _) in entries.iter().filter(|(_, entry)| entry.is_some()) {
             if let Some(&delivery) = pending.get(*id) {
-                let count = delivery.count.wrapping_add(1);
+                let count = once_more(delivery.count);
                 pending.set(*id, Delivery { time: now, count, ..delivery }, self.heap);
             }
         }
@@ -185,12 +242,14 @@ impl<'a> GroupMut<'a> {
                 continue;
             };
             let count = match self.group.pending.get(id) {
+                Some(delivery) if delivery.is_released() => delivery.count,
                 Some(delivery) if now.saturating_sub(delivery.time) < claim.min_idle => continue,
                 Some(delivery) => delivery.count,
                 None if claim.force => 1,
                 None => continue,
             };
-            let count = claim.count.unwrap_or(count.wrapping_add(u64::from(!claim.same_count)));
+            let count =
+                claim.count.unwrap_or(if claim.same_count { count } else { once_more(count) });
             let consumer = self.consumer(consumer, now, true);
             self.deliver(id, Delivery { consumer, time: claim.time.unwrap_or(now), count });
             claimed.push(entry);

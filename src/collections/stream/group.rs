@@ -3,7 +3,7 @@
 use super::deliveries::{Deliveries, Delivery};
 use super::names::Names;
 use super::runs::Runs;
-use super::{Id, Log};
+use super::{Entry, Id, Log};
 use crate::collections::relocate::{Cursor, Relocate};
 
 /// The state of a group: how far it has read, and which consumers have unacknowledged entries.
@@ -43,6 +43,24 @@ impl Group {
         true
     }
 
+    /// Returns the pending entries that have been idle for so long, in the order of claiming, without deleted ones.
+    /// `None` if the group does not keep that order yet.
+    pub(super) fn idle<'a>(
+        &self,
+        log: &'a Log,
+        min_idle: u64,
+        now: u64,
+    ) -> Option<impl Iterator<Item = Reclaimed<'a>>> {
+        let is_idle = move |delivery: &Delivery| {
+            delivery.is_released() || now.saturating_sub(delivery.time) >= min_idle
+        };
+        let idle = self.pending.by_age()?.take_while(move |(_, delivery)| is_idle(delivery));
+        Some(idle.filter_map(move |(id, delivery)| {
+            let idle_ms = now.saturating_sub(delivery.delivered_at());
+            Some(Reclaimed { entry: log.get(id)?, idle_ms, deliveries: delivery.count })
+        }))
+    }
+
     /// Returns whether it has yet to read or to acknowledge an entry.
     pub(super) fn needs(&self, id: Id) -> bool {
         self.last < id || self.pending.get(id).is_some()
@@ -64,6 +82,13 @@ impl Group {
                 |consumer| consumer.pending.heap_bytes(),
             )
     }
+}
+
+/// A pending entry that XREADGROUP claims, as it was before.
+pub(crate) struct Reclaimed<'a> {
+    pub(crate) entry: Entry<'a>,
+    pub(crate) idle_ms: u64,
+    pub(crate) deliveries: u64,
 }
 
 /// A reference to a group.
@@ -92,9 +117,9 @@ pub struct ConsumerInfo<'a> {
 pub struct Pending<'a> {
     /// Its id.
     pub id: Id,
-    /// The name of the consumer it belongs to.
+    /// The name of the consumer it belongs to; empty if it is released.
     pub consumer: &'a [u8],
-    /// When it was delivered last.
+    /// When it was delivered last; 0 if it is released.
     pub time: u64,
     /// How often it was delivered.
     pub count: u64,
@@ -143,10 +168,44 @@ impl<'a> GroupRef<'a> {
     /// Returns the pending entries from `start` on, in order.
     pub fn pending(&self, start: Id) -> impl Iterator<Item = Pending<'a>> + use<'a> {
         let group = self.group;
-        group.pending.since(start).filter_map(|&(id, Delivery { consumer, time, count })| {
-            let (consumer, _) = group.consumers.get(consumer)?;
-            Some(Pending { id, consumer, time, count })
+        group.pending.since(start).filter_map(|(id, delivery)| {
+            let consumer = match delivery.is_released() {
+                true => &[][..],
+                false => group.consumers.get(delivery.consumer)?.0,
+            };
+            Some(Pending {
+                id: *id,
+                consumer,
+                time: delivery.delivered_at(),
+                count: delivery.count,
+            })
         })
+    }
+
+    /// Returns the number of pending entries that are released, and thus belong to no consumer.
+    pub(crate) fn released_len(&self) -> usize {
+        self.group.pending.released_len()
+    }
+
+    /// Returns the released entries, in the order in which they will be claimed.
+    pub(crate) fn released(&self) -> impl Iterator<Item = Id> + use<'a> {
+        let by_age = self.group.pending.by_age().into_iter().flatten();
+        by_age.take(self.released_len()).map(|(id, _)| id)
+    }
+
+    /// Returns the place of a pending entry in the order of release, if the entry is released.
+    pub(crate) fn release_of(&self, pending: &Pending<'_>) -> Option<u64> {
+        let delivery =
+            pending.consumer.is_empty().then(|| self.group.pending.get(pending.id))??;
+        delivery.is_released().then_some(delivery.time)
+    }
+
+    /// Returns false if [`GroupMut::claim_idle`](super::GroupMut::claim_idle) would find nothing.
+    pub(crate) fn may_have_idle(&self, min_idle: u64, now: u64) -> bool {
+        match self.group.idle(self.log, min_idle, now) {
+            Some(mut idle) => idle.next().is_some(),
+            None => self.pending_len() > 0,
+        }
     }
 
     /// Returns the pending entries of a consumer from `start` on, in order; none if there is no such consumer.

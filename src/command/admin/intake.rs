@@ -93,7 +93,7 @@ pub(crate) fn piece(
         value.assembly.add(&value.portion).map_err(refusal)?;
         value.portion.clear();
     }
-    cx.keyspace.make_room(key.len() + value.portion.len() + value.assembly.bytes())?;
+    cx.keyspace.make_room_for(key, key.len() + value.portion.len() + value.assembly.bytes())?;
     match last {
         Some((expires_at, idle_s)) => {
             put(cx, key, value.assembly.finish().map_err(refusal)?, expires_at)?;

@@ -67,6 +67,7 @@ pub(crate) fn await_key(
         (b"group", 7) => Awaited::Group(args.at(6).into()),
         _ => return Err(Error::SYNTAX),
     };
+    store.note_wait(db, key);
     let age = args.get(6).filter(|_| matches!(awaited, Awaited::Elements(_)));
     let age_us = age.map(int).transpose()?.map(i64::unsigned_abs);
     let notice = Notice { client: cx.session.client.clone(), number };

@@ -9,9 +9,10 @@ use crate::cluster::{
 };
 use crate::command::row::Context;
 use crate::config::format_size;
-use crate::report::Cache;
+use crate::report::{Cache, Statistics};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
+use crate::store::ceiling_of;
 use std::collections::{BTreeMap, BTreeSet};
 
 const UNDECIDED: Error = Error::new(
@@ -31,7 +32,37 @@ const TOO_FEW_MACHINES: Error = Error::new(
 const NOEVICTION: &str = "noeviction";
 
 /// The memory that nodes use.
-pub(crate) type Caches = BTreeMap<NodeId, Cache>;
+type Caches = BTreeMap<NodeId, Cache>;
+
+/// What decides whether keys fit into other nodes.
+#[derive(Default)]
+pub(crate) struct Memory {
+    all: Caches,
+    /// The exempt keys, as caches whose limit is the ceiling, and which evict nothing.
+    exempt: Caches,
+}
+
+impl Memory {
+    /// Adds the report of a node.
+    pub(crate) fn add(&mut self, id: NodeId, report: Statistics) {
+        let Statistics { mut cache, compression, exempt, .. } = report;
+        cache.used_bytes = compression.least(cache.used_bytes);
+        let of_exempt = Cache {
+            keys: exempt.keys,
+            used_bytes: exempt.bytes,
+            max_bytes: ceiling_of(cache.max_bytes),
+            policy: NOEVICTION.to_owned(),
+            ..Cache::default()
+        };
+        self.exempt.insert(id, of_exempt);
+        self.all.insert(id, cache);
+    }
+
+    /// Returns a node that has no room for the keys that it would have to keep.
+    fn without_room(&self, leaving: &BTreeSet<NodeId>) -> Option<Full> {
+        without_room(&self.all, leaving).or_else(|| without_room(&self.exempt, leaving))
+    }
+}
 
 /// `LARDER LEAVE node [FORCE]`. The node is named by its address or an id prefix.
 pub(crate) fn leave(
@@ -56,6 +87,7 @@ fn keeps_keys(cx: &Context<'_, '_>) -> bool {
     let Some(store) = &cx.server.store else { return false };
     let databases = store.lock_none(0, cx.now()).databases();
     store.budget.policy().name() == NOEVICTION && databases.iter().any(|db| db.keys > 0)
+        || store.budget.exempt() > 0
 }
 
 fn is_forced(args: Args<'_>) -> Result<bool, Error> {
@@ -72,7 +104,7 @@ pub(crate) fn needs_authority(cluster: &ClusterHandle, args: Args<'_>) -> bool {
     is_forced(args) == Ok(false) && obstacle(cluster, &cluster.cluster_view()).is_none()
 }
 
-/// Makes a node leave. `caches` says how much memory the nodes use; only the authority knows that.
+/// Makes a node leave. `memory` says how much memory the nodes use; only the authority knows that.
 ///
 /// # Errors
 ///
@@ -80,7 +112,7 @@ pub(crate) fn needs_authority(cluster: &ClusterHandle, args: Args<'_>) -> bool {
 pub(crate) fn remove_node(
     server: &Server,
     args: Args<'_>,
-    caches: Option<&Caches>,
+    memory: Option<&Memory>,
 ) -> Result<(), Error> {
     let is_forced = is_forced(args)?;
     let cluster = server.cluster_handle().ok_or(NO_MEMBER)?;
@@ -100,7 +132,7 @@ pub(crate) fn remove_node(
             if let Some(reason) = obstacle(cluster, &view) {
                 return Err(Error::from(format!("TRYAGAIN no slot can move now: {reason}")));
             }
-            if without_room(caches.ok_or(UNDECIDED)?, &[id].into()).is_some() {
+            if memory.ok_or(UNDECIDED)?.without_room(&[id].into()).is_some() {
                 return Err(TOO_FEW_MACHINES);
             }
         }
@@ -146,12 +178,12 @@ pub(crate) fn remove_node(
              same"
         )));
     }
-    let needs_room = may_lose_keys || !is_forced && has_slots && caches.is_some();
+    let needs_room = may_lose_keys || !is_forced && has_slots && memory.is_some();
     // If it is leaving already, others have some of its keys, which would count twice.
     if needs_room
         && server.role == Role::Coordinator
         && !is_leaving(id)
-        && let Some(full) = without_room(caches.ok_or(UNDECIDED)?, &leaving)
+        && let Some(full) = memory.ok_or(UNDECIDED)?.without_room(&leaving)
     {
         return Err(full.refusal(&view));
     }
@@ -186,7 +218,7 @@ impl Full {
         let address = view.table.member(self.id).map_or("a node", |member| &member.address);
         let (part, free) = (format_size(self.part), format_size(self.free));
         Error::from(format!(
-            "ERR {address} would get keys of {part}, but has room for {free}, and evicts none: keys would be lost. Raise its \
+            "ERR {address} would get keys of {part}, but has room for {free}, and evicts none of them: keys would be lost. Raise its \
              maxmemory, or add a node and wait until it has its slots; FORCE (--force) removes the node anyway"
         ))
     }

@@ -61,6 +61,7 @@ pub(crate) fn edit(
         return Ok(Some(Edit::Unset(args.from(2).map(name).collect::<Result<_, _>>()?)));
     }
     let mut changes = changes(&server.config, args)?;
+    super::config::check_room(server, &changes)?;
     let edit = edit_of(server, &changes);
     if edit.is_none()
         && let Some(at) = changes.iter().position(|(param, _)| Setting::Requirepass.is(param))

@@ -85,6 +85,9 @@ pub(crate) fn info(
     let coordinator = cx.server.own_coordinator().filter(|_| is_for_client);
     let server = coordinator.unwrap_or(cx.server);
     let text = info::render_with(server, cx.server, cx.keyspace, &sections);
+    let exemptions = cx.server.store.as_ref().and_then(|store| store.budget.exemptions());
+    let is_exempt = exemptions.is_some_and(|it| it.has_database(cx.session.db()));
+    let text = if is_exempt { info::without_eviction(&text) } else { text };
     let text = match (is_restricted && is_of_nodes, cx.server.role) {
         (false, _) => text,
         (true, Role::Node) => info::concealed(&text),

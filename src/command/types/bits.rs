@@ -290,7 +290,7 @@ pub(crate) fn bitop(
             cx.keyspace.notify(Classes::GENERIC, "del", args.at(2));
         }
     } else {
-        cx.keyspace.make_room(result.len())?;
+        cx.keyspace.make_room_for(args.at(2), result.len())?;
         let (form, before) = (Form::raw(result.len()), cx.keyspace.overwritten(args.at(2)));
         cx.keyspace.put_as(args.at(2), (&result).into(), Expiry::Never, form)?;
         cx.keyspace.notify_overwritten(before, args.at(2));

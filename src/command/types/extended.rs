@@ -50,6 +50,44 @@ impl Extended {
         Some(number)
     }
 
+    pub(crate) const ZERO: Self = Finite { negative: false, mantissa: 0, exponent: 0 };
+    /// The greatest finite number.
+    pub(crate) const MAX: Self =
+        Finite { negative: false, mantissa: u64::MAX, exponent: EXPONENT_END - MANTISSA };
+
+    /// Parses a number to compare others with. [`Extended::Infinite`] has no sign, so an infinity becomes a number with
+    /// its sign that is too large for any sum to be finite.
+    pub(crate) fn parse_bound(text: &[u8]) -> Option<Self> {
+        let beyond =
+            Finite { negative: text.starts_with(b"-"), mantissa: 4, exponent: EXPONENT_END };
+        Self::parse(text).map(|number| if number == Infinite { beyond } else { number })
+    }
+
+    pub(crate) const fn negated(self) -> Self {
+        match self {
+            Infinite => Infinite,
+            Finite { negative, mantissa, exponent } => {
+                Finite { negative: !negative, mantissa, exponent }
+            }
+        }
+    }
+
+    /// Compares the values of two numbers; `None` if one is infinite.
+    pub(crate) fn compare(self, other: Self) -> Option<Ordering> {
+        // Grows with the value: the place of the highest bit, then the bits from there on.
+        let rank = |number| match number {
+            Infinite => None,
+            Finite { mantissa: 0, .. } => Some(0),
+            Finite { negative, mantissa, exponent } => {
+                let zeros = mantissa.leading_zeros();
+                let place = i128::from(exponent - EXPONENT_MIN + MANTISSA - i64::from(zeros));
+                let size = place << MANTISSA | i128::from(mantissa << zeros);
+                Some(if negative { -size } else { size })
+            }
+        };
+        Some(rank(self)?.cmp(&rank(other)?))
+    }
+
     /// Returns the sum, rounded to the nearest number.
     pub(crate) fn add(self, other: Self) -> Self {
         let parts = |number| match number {

@@ -1,5 +1,7 @@
 //! What the commands of all registered types share.
 
+use super::streams::claiming::check_claiming;
+use crate::collections::Collection;
 use crate::command::row::Context;
 use crate::extensions::Extension;
 use crate::resp::Error;
@@ -11,6 +13,9 @@ pub(crate) fn check_level(cx: &Context<'_, '_>, value: ValueRef<'_>) -> Result<(
     match value {
         ValueRef::Extension(it) if !cx.session.is_import() => {
             cx.server.check_level_of(it.extension_type())
+        }
+        ValueRef::Collection(Collection::Stream(stream)) if stream.has_released() => {
+            check_claiming(cx)
         }
         _ => Ok(()),
     }
@@ -35,5 +40,5 @@ pub(super) fn make_room(cx: &mut Context<'_, '_>, key: &[u8], bytes: usize) -> R
         return Err(Error::OOM);
     }
     cx.keyspace.check_growth(key, bytes)?;
-    Ok(cx.keyspace.make_room(bytes)?)
+    Ok(cx.keyspace.make_room_for(key, bytes)?)
 }

@@ -1,5 +1,7 @@
 //! Expiry of hash fields as in Redis 7.4, plus HGETEX, HSETEX and HGETDEL of 8.0.
 
+mod options;
+
 use super::hashes::listpack_max;
 use crate::collections::Hash;
 use crate::collections::hash::Entry;
@@ -9,10 +11,8 @@ use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::stats::clock::to_unix;
 use crate::store::Effect;
+use options::{AccessOptions, ExpireOptions, FieldExpiry, Fields, expires_at};
 use smallvec::SmallVec;
-
-/// The latest expiry time of a field, in Unix milliseconds.
-const TIME_MAX: i64 = (1 << 46) - 1;
 
 // The replies for a field.
 const NO_FIELD: i64 = -2;
@@ -21,26 +21,20 @@ const NOT_MET: i64 = 0;
 const DONE: i64 = 1;
 const DELETED: i64 = 2;
 
-/// Returns the arguments after `FIELDS numfields`, which is expected at `at`. There are `step` of them for each field.
-fn fields<'a>(
-    args: Args<'a>,
-    at: usize,
-    (step, not_positive): (usize, &'static str),
-) -> Result<impl ExactSizeIterator<Item = &'a [u8]> + Clone, Error> {
-    if !args.is(at, "FIELDS") || args.len() < at + 2 {
+/// Returns the fields of a command without options, which follow `FIELDS numfields` after the key.
+fn fields(args: Args<'_>) -> Result<impl ExactSizeIterator<Item = &[u8]> + Clone, Error> {
+    if !args.is(2, "FIELDS") || args.len() < 4 {
         let text = "ERR Mandatory argument FIELDS is missing or not at the right position";
         return Err(Error::new(text));
     }
-    let count = int(args.at(at + 1)).ok().and_then(|count| usize::try_from(count).ok());
-    let count = count.filter(|&count| count > 0).ok_or(Error::new(not_positive))?;
-    if count.checked_mul(step) != Some(args.len() - at - 2) {
+    let count = int(args.at(3)).ok().filter(|&count| count > 0);
+    let count = count.ok_or(Error::new("ERR Number of fields must be a positive integer"))?;
+    if count as usize != args.len() - 4 {
         let text = "ERR The `numfields` parameter must match the number of arguments";
         return Err(Error::new(text));
     }
-    Ok(args.from(at + 2))
+    Ok(args.from(4))
 }
-
-const POSITIVE: (usize, &str) = (1, "ERR Number of fields must be a positive integer");
 
 /// Publishes an event, unless it concerns no field.
 fn notify<'a>(
@@ -73,7 +67,7 @@ fn for_each(
 ) -> Result<(), Error> {
     let now = cx.now();
     let hash = cx.keyspace.read::<Hash>(key(args))?;
-    let fields = fields(args, 2, POSITIVE)?;
+    let fields = fields(args)?;
     reply.array(fields.len());
     for field in fields {
         let entry = hash.and_then(|hash| hash.get(field, now));
@@ -136,7 +130,7 @@ pub(crate) fn hpersist(
 ) -> Result<(), Error> {
     let now = cx.now();
     cx.keyspace.find::<Hash>(key(args))?;
-    let fields = fields(args, 2, POSITIVE)?;
+    let fields = fields(args)?;
     let persist = |hash: &mut Hash| {
         let persist = |field| match hash.as_ref().get(field, now).map(|entry| entry.expires_at) {
             None => NO_FIELD,
@@ -158,41 +152,41 @@ pub(crate) fn hpersist(
     Ok(())
 }
 
-/// Returns whether the condition of a request allows a new expiry time; `None` if there is no condition.
-fn may_change(args: Args<'_>, old: Option<u64>, new: u64) -> Option<bool> {
-    Some(match args {
-        _ if args.is(3, "NX") => old.is_none(),
-        _ if args.is(3, "XX") => old.is_some(),
-        _ if args.is(3, "GT") => old.is_some_and(|old| new > old),
-        _ if args.is(3, "LT") => old.is_none_or(|old| new < old),
-        _ => return None,
-    })
-}
-
-/// Parses the expiry time of a field. Unlike that of a key that is set, it may be 0.
-fn expires_at(time: &[u8], unit: Unit, now: u64, name: &str) -> Result<u64, Error> {
-    let time = int(time)?;
-    if time < 0 {
-        return Err(Error::new("ERR invalid expire time, must be >= 0"));
-    }
-    let at = unit.at(time, now).filter(|&at| at <= TIME_MAX);
-    at.map(|at| at as u64).ok_or_else(|| Error::invalid_expire(name))
-}
-
-/// Explains a request to the journal by the time that remains, as the receiver's clock may differ. Argument `unit_at`
-/// becomes `unit`, and the time is at `time_at`.
+/// Explains a request to the journal. The options come before the fields, since earlier releases know no other order.
+/// A time is given as what remains, since the receiver's clock may differ.
 fn explain(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
-    (unit_at, unit): (usize, &str),
-    (time_at, time): (usize, u64),
+    name: &str,
+    options: impl FnOnce(u64) -> Vec<String>,
+    fields: Fields,
 ) {
     if cx.keyspace.is_journaled() {
-        let remaining = time.saturating_sub(cx.now()).to_string();
-        let mut words: Vec<&[u8]> = args.from(0).collect();
-        (words[unit_at], words[time_at]) = (unit.as_bytes(), remaining.as_bytes());
+        let options = options(cx.now());
+        let mut words = vec![name.as_bytes(), key(args)];
+        words.extend(options.iter().map(String::as_bytes));
+        words.extend(fields.with_heading(args));
         cx.keyspace.explain(key(args), &words);
     }
+}
+
+/// Explains HGETEX or HSETEX. `word` is its option for expiry times that are kept or removed against its default.
+fn explain_access(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    name: &str,
+    options: &AccessOptions,
+    word: Option<&str>,
+) {
+    let words = |now: u64| {
+        let condition = options.must_exist.map(|exists| if exists { "FXX" } else { "FNX" });
+        let mut words: Vec<String> = condition.into_iter().chain(word).map(String::from).collect();
+        if let FieldExpiry::At(at) = options.expiry {
+            words.extend(["PX".into(), at.saturating_sub(now).to_string()]);
+        }
+        words
+    };
+    explain(cx, args, name, words, options.fields);
 }
 
 fn expire(
@@ -204,16 +198,15 @@ fn expire(
     let now = cx.now();
     cx.keyspace.find::<Hash>(key(args))?;
     let at = expires_at(args.at(2), unit, now, name)?;
-    let has_condition = may_change(args, None, 0).is_some();
-    let not_positive = (1, "ERR Parameter `numFields` should be greater than 0");
-    let fields = fields(args, 3 + usize::from(has_condition), not_positive)?;
+    let options = ExpireOptions::parse(args)?;
+    let fields = options.fields.of(args);
     if at > now {
         cx.keyspace.make_room_to_expand(key(args))?;
     }
     let expire = |hash: &mut Hash| {
         let expire = |field| {
             let Some(entry) = hash.as_ref().get(field, now) else { return NO_FIELD };
-            if has_condition && may_change(args, entry.expires_at, at) != Some(true) {
+            if options.condition.is_some_and(|it| !it.allows(entry.expires_at, at)) {
                 return NOT_MET;
             }
             if at <= now {
@@ -228,7 +221,11 @@ fn expire(
         (done, Effect::of(is_changed))
     };
     let done = cx.keyspace.try_update_existing(key(args), expire)?;
-    explain(cx, args, (0, "HPEXPIRE"), (2, at));
+    let words = |now: u64| {
+        let condition = options.condition.map(|it| it.word().to_owned());
+        [at.saturating_sub(now).to_string()].into_iter().chain(condition).collect()
+    };
+    explain(cx, args, "HPEXPIRE", words, options.fields);
     let done = done.unwrap_or_else(|| vec![NO_FIELD; fields.len()]);
     notify(cx, args, "hdel", with_code(fields.clone(), &done, DELETED));
     notify(cx, args, "hexpire", with_code(fields, &done, DONE));
@@ -316,22 +313,9 @@ pub(crate) fn hgetdel(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let now = cx.now();
-    let removed =
-        take(cx, args, reply, fields(args, 2, POSITIVE)?, |hash, field| hash.remove(field, now))?;
+    let removed = take(cx, args, reply, fields(args)?, |hash, field| hash.remove(field, now))?;
     notify(cx, args, "hdel", removed);
     Ok(())
-}
-
-/// Parses the option for the expiry time at `at`, if there is one.
-fn time_option(
-    cx: &Context<'_, '_>,
-    args: Args<'_>,
-    at: usize,
-    name: &str,
-) -> Result<Option<u64>, Error> {
-    let unit = args.get(at).and_then(Unit::of_option);
-    let (Some(unit), Some(time)) = (unit, args.get(at + 1)) else { return Ok(None) };
-    expires_at(time, unit, cx.now(), name).map(Some)
 }
 
 pub(crate) fn hgetex(
@@ -340,11 +324,11 @@ pub(crate) fn hgetex(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let now = cx.now();
-    let time = time_option(cx, args, 2, "hgetex")?;
-    let persist = args.is(2, "PERSIST");
-    let at = 2 + if time.is_some() { 2 } else { usize::from(persist) };
+    cx.keyspace.find::<Hash>(key(args))?;
+    let options = AccessOptions::of_hgetex(args, now)?;
+    let (time, persist) = (options.expiry.time(), options.expiry == FieldExpiry::Never);
     let is_past = time.is_some_and(|time| time <= now);
-    let fields = fields(args, at, POSITIVE)?;
+    let fields = options.fields.of(args);
     if time.is_some() && !is_past {
         cx.keyspace.make_room_to_expand(key(args))?;
     }
@@ -360,9 +344,7 @@ pub(crate) fn hgetex(
         }
         changes
     })?;
-    if let Some(time) = time {
-        explain(cx, args, (2, "PX"), (3, time));
-    }
+    explain_access(cx, args, "HGETEX", &options, persist.then_some("PERSIST"));
     let event = match time {
         Some(_) if is_past => "hdel",
         Some(_) => "hexpire",
@@ -377,24 +359,10 @@ pub(crate) fn hsetex(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (now, most, mut at) = (cx.now(), listpack_max(cx), 2);
-    let (mut condition, mut time, mut unit_at, mut keep) = (None, None, 0, false);
-    while !args.is(at, "FIELDS") {
-        if let Some(found) =
-            time_option(cx, args, at, "hsetex")?.filter(|_| time.is_none() && !keep)
-        {
-            (time, unit_at) = (Some(found), at);
-            at += 1;
-        } else if args.is(at, "KEEPTTL") && time.is_none() {
-            keep = true;
-        } else if (args.is(at, "FNX") || args.is(at, "FXX")) && condition.is_none() {
-            condition = Some(args.is(at, "FXX"));
-        } else {
-            return Err(Error::SYNTAX);
-        }
-        at += 1;
-    }
-    let words = fields(args, at, (2, POSITIVE.1))?;
+    let (now, most) = (cx.now(), listpack_max(cx));
+    let options = AccessOptions::of_hsetex(args, now)?;
+    let (time, keep) = (options.expiry.time(), options.expiry == FieldExpiry::Keep);
+    let (condition, words) = (options.must_exist, options.fields.of(args));
     let names = words.clone().step_by(2);
     let pairs = names.clone().zip(words.skip(1).step_by(2));
     let done = cx.keyspace.try_update(key(args), |hash: &mut Hash| {
@@ -414,9 +382,7 @@ pub(crate) fn hsetex(
         }
         (true, Effect::Value)
     })?;
-    if let Some(time) = time {
-        explain(cx, args, (unit_at, "PX"), (unit_at + 1, time));
-    }
+    explain_access(cx, args, "HSETEX", &options, keep.then_some("KEEPTTL"));
     if done {
         notify(cx, args, "hset", names.clone());
         if let Some(at) = time {

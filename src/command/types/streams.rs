@@ -1,5 +1,6 @@
 //! Commands for the entries of streams. Those for consumer groups are in [`groups`], XINFO is in [`info`].
 
+pub(crate) mod claiming;
 pub(crate) mod deleting;
 pub(crate) mod groups;
 mod ids;
@@ -7,7 +8,7 @@ pub(crate) mod info;
 pub(crate) mod read;
 mod trimming;
 
-pub(crate) use read::{entry_after, group_name, settle, stream_id};
+pub(crate) use read::{claimed_after, entry_after, group_name, settle, stream_id};
 pub(crate) use trimming::trimmed_bytes;
 
 use crate::collections::stream::{BlockLimits, Entry, Id, NewId, NotAdded, NotSet, Stream};
@@ -63,6 +64,10 @@ impl From<NotSet> for Error {
 /// Replies with an entry: its id, then alternating names and values.
 fn put_entry(reply: &mut Reply<'_>, entry: &Entry<'_>) {
     reply.array(2);
+    put_id_and_fields(reply, entry);
+}
+
+fn put_id_and_fields(reply: &mut Reply<'_>, entry: &Entry<'_>) {
     ids::put(reply, entry.id);
     reply.array(2 * entry.len());
     for (name, value) in entry.fields() {

@@ -2,6 +2,7 @@
 
 pub(crate) mod compare;
 pub(crate) mod fills;
+pub(crate) mod increx;
 pub(crate) mod lcs;
 pub(crate) mod numbers;
 pub(crate) mod set;

@@ -24,17 +24,24 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// Adds the weights of the inputs that have a member, whatever its scores.
+    Count,
 }
 
 impl Aggregate {
     fn of(self, a: f64, b: f64) -> f64 {
         match self {
             // Infinities of opposite sign add up to 0.
-            Aggregate::Sum if (a + b).is_nan() => 0.0,
-            Aggregate::Sum => a + b,
+            Aggregate::Sum | Aggregate::Count if (a + b).is_nan() => 0.0,
+            Aggregate::Sum | Aggregate::Count => a + b,
             Aggregate::Min => a.min(b),
             Aggregate::Max => a.max(b),
         }
+    }
+
+    /// Returns what a member with this score contributes, before the weight of its input.
+    fn share(self, score: f64) -> f64 {
+        if matches!(self, Aggregate::Count) { 1.0 } else { score }
     }
 }
 
@@ -74,6 +81,7 @@ impl Query {
                     _ if args.is(option + 1, "SUM") => Aggregate::Sum,
                     _ if args.is(option + 1, "MIN") => Aggregate::Min,
                     _ if args.is(option + 1, "MAX") => Aggregate::Max,
+                    _ if args.is(option + 1, "COUNT") => Aggregate::Count,
                     _ => return Err(Error::SYNTAX),
                 };
                 option += 1;
@@ -104,7 +112,7 @@ impl Query {
                 let mut scores: HashMap<&[u8], f64> = HashMap::new();
                 for (source, weight) in &sources {
                     for (member, score) in source.iter() {
-                        let score = weighted(score, *weight);
+                        let score = weighted(self.aggregate.share(score), *weight);
                         let add = |old: &mut f64| *old = self.aggregate.of(*old, score);
                         scores.entry(member).and_modify(add).or_insert(score);
                     }
@@ -114,10 +122,10 @@ impl Query {
             Algebra::Intersection => {
                 let (first, others) = (sources[0], &sources[1..]);
                 let common = |(member, score): (&'a [u8], f64)| {
-                    let mut total = weighted(score, first.1);
+                    let mut total = weighted(self.aggregate.share(score), first.1);
                     for (other, weight) in others {
                         // As in Redis, NaN counts as 0 in the first set only.
-                        let score = other.score(member)? * *weight;
+                        let score = self.aggregate.share(other.score(member)?) * *weight;
                         total = self.aggregate.of(total, score);
                     }
                     Some((member, total))

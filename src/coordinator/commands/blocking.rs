@@ -18,7 +18,7 @@ mod pool;
 mod streams;
 
 use crate::cluster::slot_of;
-use crate::command::{Found, Group, Waits, flag, group_name};
+use crate::command::{CLAIM_POLL, Found, Group, Waits, claimed_after, flag, group_name};
 use crate::coordinator::Coordinator;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::link::waiters::Blocked;
@@ -300,10 +300,12 @@ impl Waiting {
             // The slot of a key has no owner at the moment, its node has returned the request, or the last id of a stream
             // is not known yet.
             let polls = watched.iter().any(Option::is_none);
+            let claims =
+                self.is_of_streams() && claimed_after(self.blocked.request.args()).is_some();
             let ended = tokio::select! {
                 ended = self.blocked.ticket.wait(self.ends_at, sleep) => ended,
                 () = self.router.table_changed() => continue,
-                () = async { Box::pin(sleep(POLL)).await }, if polls => continue,
+                () = async { Box::pin(sleep(if polls { POLL } else { CLAIM_POLL })).await }, if polls || claims => continue,
             };
             if let Some(reply) = self.end(&ended) {
                 return reply;

@@ -5,7 +5,7 @@
 use super::Retry;
 use super::peers::{Peer, Task, ask, encoded};
 use crate::cluster::ClusterHandle;
-use crate::command::{Caches, Found, needs_authority, remove_node};
+use crate::command::{Found, Memory, needs_authority, remove_node};
 use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::text_of;
@@ -29,7 +29,7 @@ pub(super) enum Answer {
     /// The reply of the authority.
     Reply(BytesMut),
     /// This coordinator is the authority. The memory that the nodes use.
-    Caches(Caches),
+    Memory(Memory),
 }
 
 impl Coordinator {
@@ -57,7 +57,7 @@ impl Coordinator {
             Task::spawn(call, async move {
                 match authority(&cluster) {
                     Some(peer) if peer.id == cluster.id => {
-                        ask_nodes(&cluster, patience).await.map(Answer::Caches)
+                        ask_nodes(&cluster, patience).await.map(Answer::Memory)
                     }
                     Some(peer) if !is_passed_on => {
                         pass_on(&cluster, &peer, &request, patience).await
@@ -67,7 +67,7 @@ impl Coordinator {
             })
         };
         let done = match task.result(call, Retry::Authority) {
-            Ok(Answer::Caches(caches)) => remove_node(call.server, args, Some(&caches)),
+            Ok(Answer::Memory(memory)) => remove_node(call.server, args, Some(&memory)),
             Ok(Answer::Reply(reply)) if reply.starts_with(b"-") => {
                 Err(Error::from(text_of(&reply)))
             }
@@ -106,7 +106,7 @@ async fn pass_on(
 }
 
 /// Asks all nodes at the same time how much memory their keys need. Those that are down are omitted.
-async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<Caches, Error> {
+async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<Memory, Error> {
     let view = cluster.cluster_view();
     let nodes = view.table.members.values().filter(|member| !view.down.contains(&member.id));
     let asked: Vec<_> = nodes
@@ -121,14 +121,11 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<C
             })
         })
         .collect();
-    let mut caches = Caches::new();
+    let mut memory = Memory::default();
     for answer in asked {
         let (node, report) = answer.await.map_err(|_| NOBODY)?;
         match report {
-            Ok(Statistics { mut cache, compression, .. }) => {
-                cache.used_bytes = compression.least(cache.used_bytes);
-                caches.insert(node.id, cache);
-            }
+            Ok(report) => memory.add(node.id, report),
             // It has just left.
             Err(_) if cluster.cluster_view().table.member(node.id).is_none() => {}
             Err(error) => {
@@ -140,7 +137,7 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<C
             }
         }
     }
-    Ok(caches)
+    Ok(memory)
 }
 
 fn report(reply: &[u8]) -> Result<Statistics> {

@@ -1,5 +1,6 @@
 //! Merges the replies of nodes into one ([`merged`]), as a plan specifies ([`Join`]). Pure functions.
 
+mod hotkeys;
 mod info;
 mod latency;
 mod rules;
@@ -41,6 +42,8 @@ pub(crate) enum Join {
     Cursor { node: usize, is_last: bool },
     /// SLOWLOG GET: at most `count` entries, from nodes with these addresses and numbers.
     Slowlog { count: usize, nodes: Vec<(String, u16)>, is_alone: bool },
+    /// HOTKEYS GET or STOP.
+    HotKeys,
     /// A subcommand of LATENCY.
     Latency(Latency),
     /// Concatenates the texts of these nodes.
@@ -159,6 +162,7 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         Join::Slowlog { count, nodes, is_alone } => {
             rules::slowlog(*count, nodes, *is_alone, &good, &mut out)
         }
+        Join::HotKeys => hotkeys::merge(&good, proto, &mut out),
         Join::Latency(how) => latency::merge(how, &good, proto, &mut out),
         Join::Texts { nodes } => latency::texts(nodes, &good, proto, &mut out),
         Join::Own { own, .. } => {

@@ -3,7 +3,7 @@
 use super::Router;
 use super::routes::Routes;
 use crate::cluster::{now_ms, slot_of};
-use crate::command::{Found, Group, Merge, Route, config_changes, flag};
+use crate::command::{Action, Found, Group, Merge, Route, config_changes, flag};
 use crate::config::Setting;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::{Join, ListedNode};
@@ -109,6 +109,10 @@ impl Router {
                     return Err(Stop::Fail(Error::CLUSTER_DOWN));
                 }
                 Planned::Parts(parts, Join::Merge { merge: Merge::AnyOk, keys: 0 })
+            }
+            Route::AllNodes(_) if found.action == Action::HotKeys => {
+                let parts = (0..table.nodes().len()).map(|node| Part::whole(node, db, args));
+                Planned::Parts(parts.collect(), Join::HotKeys)
             }
             Route::AllNodes(merge) => plan::all_nodes(table, is_alone(), db, args, merge)?,
             Route::Cursor => plan::cursor(table, node_of, db, args)?,

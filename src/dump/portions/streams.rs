@@ -10,6 +10,7 @@
 //! | 3 | Group | Name, last delivered id, optional number of entries read. |
 //! | 4 | Consumer in the latest group | Name, when it was seen, optionally when it was active. |
 //! | 5 | Pending entry of the latest group | Id, name of the consumer, time and count of delivery. |
+//! | 6 | Released entry of the latest group | Id, place in the order of release, count of delivery. |
 //!
 //! An id is two numbers: its time minus that of the previous id in the portion, if any, modulo 2⁶⁴; and its sequence
 //! number. An optional number is the byte 0, or the byte 1 and the number. Signed numbers are in two's complement.
@@ -27,6 +28,7 @@ const COUNTERS: u8 = 2;
 const GROUP: u8 = 3;
 const CONSUMER: u8 = 4;
 const PENDING: u8 = 5;
+const RELEASED: u8 = 6;
 
 /// Maximum total bytes of names that entries share, so that a short portion cannot describe a huge stream.
 const SHARED_MAX: usize = 1024;
@@ -151,10 +153,13 @@ fn write_group(
             cursor.pending = pending.id;
             return true;
         }
-        out.push(PENDING);
+        let release = group.release_of(&pending);
+        out.push(if release.is_some() { RELEASED } else { PENDING });
         ids.write(out, pending.id);
-        string(out, pending.consumer);
-        number(out, pending.time);
+        if release.is_none() {
+            string(out, pending.consumer);
+        }
+        number(out, release.unwrap_or(pending.time));
         number(out, pending.count);
     }
     false
@@ -208,6 +213,11 @@ pub(super) fn read(
             }
             CONSUMER => read_consumer(stream, reader)?,
             PENDING => read_pending(stream, ids.read(reader)?, reader)?,
+            RELEASED => {
+                let (id, place, count) = (ids.read(reader)?, reader.number()?, reader.number()?);
+                let mut group = stream.last_group_mut().ok_or(Unreadable::Content)?;
+                ensure(group.assign_released(id, Some(place), count))?;
+            }
             _ => return Err(Unreadable::Content),
         }
         if stream.heap_bytes() > most {

@@ -6,7 +6,9 @@ use crate::dump::kind::*;
 use crate::dump::modules;
 use crate::dump::packed::listpack;
 use crate::dump::peek::Peek;
-use crate::dump::values::{NAMES_PACKED, NAMES_PLAIN, PATH_HASH, PLAIN};
+use crate::dump::values::{
+    EXPIRING_MEMBERS, GCRA, NAMES_PACKED, NAMES_PLAIN, PATH_HASH, PLAIN, ROARING,
+};
 
 /// Sizes of a time or a double, and of the id of a stream's entry.
 const WORD: u64 = 8;
@@ -95,6 +97,12 @@ pub(super) fn value<R: Peek>(
             (0..if kind == HASH_NAMED { names } else { 1 }).try_for_each(|_| input.string())?;
             return Ok(Extent::Value);
         }
+        SET_EXPIRING | SET_LISTPACK_EXPIRING => return expiring_set(input, kind),
+        ROARING_BITMAP => {
+            input.numbers(1)?;
+            return input.string().map(|()| Extent::Unsupported(ROARING));
+        }
+        RATE_LIMIT => return input.numbers(1).map(|()| Extent::Unsupported(GCRA)),
         ARRAY => return array(input).map(|()| Extent::Unsupported("an array (ARSET)")),
         _ => return Err(Fault::Type(kind)),
     };
@@ -104,6 +112,29 @@ pub(super) fn value<R: Peek>(
 /// Reads a packed encoding. Returns 1 if it has elements, and else 0.
 fn filled<R: Peek>(input: &mut Input<R>, empty_bytes: u64) -> Result<u64, Fault> {
     Ok(u64::from(input.string_len()? != Some(empty_bytes)))
+}
+
+/// Reads a set with an expiry time for each member, after the earliest of them. The time 0 means none.
+fn expiring_set<R: Peek>(input: &mut Input<R>, kind: u8) -> Result<Extent, Fault> {
+    input.pass(WORD)?;
+    let (mut members, mut expires) = (0, false);
+    if kind == SET_EXPIRING {
+        members = input.each(|member| {
+            expires |= member.number()? != 0;
+            member.string()
+        })?;
+    } else {
+        let bytes = input.text()?;
+        for time in listpack(&bytes).map_err(|_| Fault::Invalid)?.skip(1).step_by(2) {
+            expires |= *time.map_err(|_| Fault::Invalid)? != *b"0";
+            members += 1;
+        }
+    }
+    Ok(match members {
+        0 => Extent::Empty,
+        _ if expires => Extent::Unsupported(EXPIRING_MEMBERS),
+        _ => Extent::Value,
+    })
 }
 
 /// `dump/streams.rs` says what these numbers and strings mean.
@@ -120,8 +151,8 @@ fn stream<R: Peek>(input: &mut Input<R>, kind: u8) -> Result<Extent, Fault> {
             consumer.pass(if kind >= STREAM_3 { 2 * WORD } else { WORD })?;
             consumer.each(|pending| pending.pass(ID)).map(drop)
         })?;
-        if kind >= STREAM_5 && group.each(|released| released.pass(ID))? > 0 {
-            extent = Extent::Unsupported("entries released by XNACK");
+        if kind >= STREAM_5 {
+            group.each(|released| released.pass(ID))?;
         }
         Ok(())
     })?;

@@ -2,7 +2,9 @@
 
 use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
-use crate::config::{LOG_NEEDS_LEVEL, Setting, asks_for_log, find, format_size};
+use crate::config::{
+    EXEMPTIONS_NEED_LEVEL, LOG_NEEDS_LEVEL, Setting, Trait, asks_for_log, find, format_size,
+};
 use crate::feature::{Feature, LEVEL};
 use crate::search::add_definition;
 use crate::slot::overlap;
@@ -121,6 +123,12 @@ fn set_users(metadata: &mut Metadata, text: &str) -> Result<(), String> {
 fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(format!("argument must be at most {VALUE_BYTES_MAX} bytes"));
+    }
+    if let Some(param) = find(name.as_bytes()) {
+        if param.has(Trait::Exempts) && !value.is_empty() && !Feature::Exemptions.is_on_at(level) {
+            return Err(EXEMPTIONS_NEED_LEVEL.to_owned());
+        }
+        roll.exempt_uses().try_for_each(|used| used.check_limit(param, value))?;
     }
     let logs = find(name.as_bytes()).is_some_and(|param| asks_for_log(param, value));
     if logs && !Feature::AppendOnlyFiles.is_on_at(level) {

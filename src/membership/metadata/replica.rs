@@ -6,7 +6,7 @@ use crate::cluster::migration::colocation::{Survey, Vote};
 use crate::cluster::{ClusterTable, Grant, LEASE_MS, now_ms};
 use crate::command::{adopt_setting, is_own_parameter};
 use crate::config::file::has_open_default;
-use crate::config::{PARAMS, Param, Setting};
+use crate::config::{PARAMS, Param, Setting, Trait};
 use crate::feature::{Feature, LEVEL};
 use crate::membership::disk::DataDir;
 use crate::membership::settings::{Kind, Settings};
@@ -137,6 +137,12 @@ impl Replica {
             supports: LEVEL,
             stamp: shared.current().stamp,
             can_save,
+            exempt_bytes: self
+                .server
+                .store
+                .as_ref()
+                .map(|it| it.budget.exempt())
+                .filter(|&it| it > 0),
             vote: self.vote(),
             survey,
             unreachable: self
@@ -310,7 +316,10 @@ impl Replica {
         let (shared, config) = (&self.server.metadata, &self.server.config);
         // Its machine may have less memory than those for which the setting was made.
         let keeps_maxmemory = shared.has_own_maxmemory.load(Relaxed) && !shared.was_granted();
-        for (param, own) in &self.own_values {
+        // The rules for exempt keys come first, or a lower limit in the same edit could evict such keys.
+        let (rules, others): (Vec<_>, Vec<_>) =
+            self.own_values.iter().partition(|(param, _)| param.has(Trait::Exempts));
+        for (param, own) in rules.into_iter().chain(others) {
             let setting = next.settings.get(param.name);
             let is_kept = keeps_maxmemory && param.index == Setting::Maxmemory as usize;
             if is_kept || setting == last.settings.get(param.name) {

@@ -4,6 +4,7 @@
 use crate::cluster::metadata::Stamp;
 use crate::cluster::migration::colocation::{Survey, Vote};
 use crate::cluster::{ClusterTable, FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role};
+use crate::config::ExemptUse;
 use crate::feature::LEVEL;
 use crate::membership::wire::Holding;
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,6 +133,13 @@ impl Roll {
         self.0
             .range((id, 0)..=(id, u64::MAX))
             .any(|(_, one)| one.is_connected && one.holding.supports >= LEVEL)
+    }
+
+    /// Returns the memory of the exempt keys of each connected node that has any.
+    pub(crate) fn exempt_uses(&self) -> impl Iterator<Item = ExemptUse> {
+        self.0.values().filter(|one| one.is_connected).filter_map(|Process { holding, .. }| {
+            Some(ExemptUse { bytes: holding.exempt_bytes?, limit: holding.survey.bytes_max })
+        })
     }
 
     /// Returns the address of a node that has no directory for snapshots.

@@ -194,7 +194,11 @@ impl Driver {
             let is_full_cache = budget.policy() != Policy::NoEviction
                 && (budget.is_nearly_full() || is_compressing);
             survey.found.clone_from(&work.found);
-            survey.room = (limit > 0 && !is_full_cache).then_some(free - free / INDEX_PART);
+            let room = (limit > 0 && !is_full_cache).then_some(free - free / INDEX_PART);
+            // The search does not tell exempt keys from others, so all of them must fit below the ceiling.
+            let ceiling = Some(budget.ceiling()).filter(|&it| it > 0);
+            let exempt_room = ceiling.map(|it| it.saturating_sub(budget.exempt()));
+            survey.room = room.into_iter().chain(exempt_room).min();
         }
         Holding { vote: self.vote(), ..holding }
     }

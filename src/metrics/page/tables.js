@@ -30,11 +30,12 @@ function showKeys({ "hot-keys": hot, "big-keys": big, cache, prefixes }) {
 }
 
 /** @param {Stats} report */
-function showPrefixes({ prefixes: { list, sampled, exact }, compression }) {
+function showPrefixes({ prefixes: { list, sampled, exact }, compression, exempt, cache }) {
   const total = list.reduce((sum, row) => sum + row.bytes, 0);
   const saved = new Map(compression.prefixes.map((row) => [row.prefix, row.saved_bytes]));
   const readsMin = sampled > 1 ? sampled * SAMPLES_MIN : 0;
   const notes = [
+    exempt.keys > 0 && `exempt keys take ${bytes(exempt.bytes)}, or ${percent(exempt.bytes / cache.used_bytes)}`,
     compression.values > 0 && `compression saves ${bytes(compression.saved_bytes)}`,
     !exact && "sizes estimated",
     sampled > 1 && `1 access in ${count(sampled)} sampled, since the start`,

@@ -26,6 +26,7 @@ interface Stats {
   prefixes: { sampled: number; exact: boolean; list: Prefix[] };
   indexes: { name: string; keys: number; failures: number; bytes: number; built: number }[];
   compression: { values: number; saved_bytes: number; prefixes: { prefix: string; saved_bytes: number }[] };
+  exempt: { keys: number; bytes: number; ceiling_bytes: number };
   curve: { reads: number; tracked: number; points: { times: number; bytes: number; hit_ratio: number }[] };
   "hot-keys": { key: string; node: string; uses: number; share: number }[];
   "big-keys": { key: string; node: string; db: number; bytes: number; type: string; elements: number }[];

@@ -57,17 +57,17 @@ pub(super) struct Room {
     pub(super) evicts: bool,
     /// If it compresses values: by which factor they may shrink. Its own are taken to be like those of this node.
     pub(super) density: Option<f64>,
+    /// This is the room below the ceiling of exempt keys, in which other keys take nothing.
+    pub(super) is_for_exempt: bool,
 }
 
 impl Room {
     pub(super) const UNLIMITED: Room =
-        Room { free: u64::MAX, limit: u64::MAX, evicts: true, density: None };
+        Room { free: u64::MAX, limit: u64::MAX, evicts: true, density: None, is_for_exempt: false };
 
     /// Reads its reply to INFO, given this node's store. Returns `None` if there is no limit.
     pub(super) fn of(info: &str, store: &Store) -> Option<Room> {
-        let field =
-            |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        let number = |name: &str| field(name)?.parse::<u64>().ok();
+        let number = |name: &str| number(info, name);
         let (limit, used) = (number("maxmemory").filter(|&it| it > 0)?, number("used_memory")?);
         let compresses = number("compression_enabled")
             .is_some_and(|it| it == 1 || store.compression.saved() > 0);
@@ -75,12 +75,23 @@ impl Room {
         let density = density.map(|it| 1.0 + (it - 1.0) * OPTIMISM);
         let full = used.saturating_add(number("compression_saved_bytes").unwrap_or(0));
         let least = density.map_or(used, |density| used.min((full as f64 / density) as u64));
-        let evicts = field("maxmemory_policy")? != "noeviction";
-        Some(Room { free: limit.saturating_sub(least), limit, evicts, density })
+        let policy = field(info, "cache_policy").or_else(|| field(info, "maxmemory_policy"))?;
+        let evicts = policy != "noeviction";
+        Some(Room { free: limit.saturating_sub(least), limit, evicts, density, ..Room::UNLIMITED })
+    }
+
+    /// Returns the part of this room that is for exempt keys, by the same reply. `None` if they have no ceiling.
+    pub(super) fn for_exempt(self, info: &str) -> Option<Room> {
+        let limit = number(info, "exempt_ceiling").filter(|&it| it > 0)?;
+        let free = limit.saturating_sub(number(info, "exempt_bytes")?);
+        Some(Room { free, limit, evicts: false, is_for_exempt: true, ..self })
     }
 
     /// Returns the memory that a key takes there.
     pub(super) fn size_of_copy(&self, key: &Glimpse<'_>) -> u64 {
+        if self.is_for_exempt {
+            return key.exempt_bytes() as u64;
+        }
         let outline = key.outline();
         let full = match outline.value.string_len() {
             // Strings that grow have spare memory, which is not copied.
@@ -92,6 +103,14 @@ impl Room {
             None => full as u64,
         }
     }
+}
+
+fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+fn number(info: &str, name: &str) -> Option<u64> {
+    field(info, name)?.parse().ok()
 }
 
 /// Adds up the memory that keys take.

@@ -92,8 +92,8 @@ pub(crate) struct Target {
     value_max: u64,
     /// Slots stay if the next owner evicts no keys and has no memory for some. Otherwise, such keys are lost.
     must_fit: Arc<AtomicBool>,
-    /// The next owner has a memory limit and evicts no keys.
-    evicts_none: bool,
+    /// The next owner has a memory limit and evicts no keys, or some keys are exempt.
+    keeps_keys: bool,
     /// The next owner is told to evict none, whatever its policy, and no slot moves without all its keys.
     pub(super) forbids_eviction: bool,
     /// Keys for which it had no memory.
@@ -158,7 +158,7 @@ impl Target {
             db: 0,
             value_max: server.config.number_of(Setting::ProtoMaxBulkLen),
             must_fit: must_fit.clone(),
-            evicts_none: false,
+            keeps_keys: false,
             forbids_eviction: server.member().is_some_and(|it| it.forbids_eviction.load(Relaxed)),
             refused: Refused::default(),
             steps: steps.clone(),
@@ -324,12 +324,14 @@ impl Target {
             // It is unknown whether it evicts keys.
             bail!("it replied {info}");
         }
+        // The survey has found room for the exempt keys, but they may grow meanwhile.
+        self.keeps_keys = store.budget.has_exemptions();
         let Some(room) =
             Room::of(&info, store).filter(|room| !room.evicts || self.forbids_eviction)
         else {
             return Ok(());
         };
-        self.evicts_none = true;
+        self.keeps_keys = true;
         if self.must_fit.load(Relaxed) && bytes_of(store, slots, room).await > room.free {
             bail!(NoRoom);
         }
@@ -339,7 +341,7 @@ impl Target {
     /// Returns whether there was no memory for keys that must fit. Nodes that evict keys also refuse some, such as a
     /// value larger than their whole memory: these are lost, as if they had been evicted.
     pub(crate) fn lacks_room(&self) -> bool {
-        self.evicts_none && !self.refused.is_empty() && self.must_fit.load(Relaxed)
+        self.keeps_keys && !self.refused.is_empty() && self.must_fit.load(Relaxed)
     }
 
     /// Returns whether there was no memory for any key.

@@ -11,9 +11,14 @@ pub(in crate::store) mod list {
     pub(in crate::store) const MAIN: [u8; 2] = [1, 2];
     /// New entries, under S3-FIFO.
     pub(in crate::store) const SMALL: u8 = 3;
+    /// Exempt entries. They are counted, but not linked: the header says `NONE`, and they have [`super::EXEMPT_MARK`].
+    pub(in crate::store) const EXEMPT: u8 = 4;
     /// Number of lists.
-    pub(in crate::store) const COUNT: usize = 4;
+    pub(in crate::store) const COUNT: usize = 5;
 }
+
+/// What an exempt entry has in place of the link to a newer one. Its header has no spare bit.
+pub(in crate::store) const EXEMPT_MARK: u32 = u32::MAX;
 
 /// The ends of a list.
 #[derive(Clone, Copy, Default)]
@@ -154,6 +159,27 @@ impl Order {
         entries.set_newer(handle, NONE);
         entries.set_older(handle, NONE);
         entries.set_meta(handle, meta.in_list(list::NONE));
+    }
+
+    /// Takes an entry out of its list, and marks it as exempt.
+    pub(in crate::store) fn mark(&mut self, entries: &mut Entries, handle: u32) {
+        self.unlink(entries, handle);
+        entries.set_newer(handle, EXEMPT_MARK);
+        let marked = &mut self.lists[usize::from(list::EXEMPT)];
+        marked.bytes += entries.charge(handle);
+        marked.len += 1;
+    }
+
+    /// Takes an entry out of its list, or removes its mark.
+    #[inline]
+    pub(in crate::store) fn remove(&mut self, entries: &mut Entries, handle: u32) {
+        if !entries.is_exempt(handle) {
+            return self.unlink(entries, handle);
+        }
+        entries.set_newer(handle, NONE);
+        let marked = &mut self.lists[usize::from(list::EXEMPT)];
+        marked.bytes -= entries.charge(handle);
+        marked.len -= 1;
     }
 
     /// Makes an entry the newest of its list: prefetches its neighbours now, and relinks it later.

@@ -12,7 +12,8 @@ impl Keyspace<'_> {
     /// limit does not apply, as the value is already in memory.
     ///
     /// # Errors
-    /// `OOM` if the shard of the new name has no cell left; then nothing is changed.
+    /// `OOM` if the shard of the new name has no cell left, or the key would become exempt beyond the ceiling; then
+    /// nothing is changed.
     pub fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<bool, Error> {
         self.carry(from, self.db, to)
     }
@@ -38,10 +39,13 @@ impl Keyspace<'_> {
         if (home, from) == (db, to) {
             return Ok(true);
         }
-        let frequency = view.frequency;
+        let (frequency, charged, expires) =
+            (view.frequency, view.charged, view.expires_at.is_some());
+        let string_len = view.value.plain().and_then(|it| Some(it.string().ok()?.len()));
+        if self.is_near_ceiling(charged) && self.is_exempt_in(db, to) && !self.is_exempt(from) {
+            self.check_ceiling(charged)?;
+        }
         if crowded {
-            let expires = view.expires_at.is_some();
-            let string_len = view.value.plain().and_then(|it| Some(it.string().ok()?.len()));
             let shard = self.shard(hash);
             let has_cell = match string_len {
                 Some(len) => shard.has_cell_for(to.len(), len, expires),
@@ -90,7 +94,7 @@ impl Keyspace<'_> {
         let shard = self.shard(hash);
         let handle = shard.find(hash, db, key, now, &store.budget)?;
         let expires_at = shard.entries.expires_at(handle);
-        let (list, charge) = (shard.entries.meta(handle).list(), shard.entries.charge(handle));
+        let (list, charge) = (shard.entries.list(handle), shard.entries.charge(handle));
         shard.end_upkeep(handle);
         let taken = shard.entries.take(handle);
         shard.eviction.order.recharge(list, charge, shard.entries.charge(handle));

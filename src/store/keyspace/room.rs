@@ -40,12 +40,15 @@ impl Keyspace<'_> {
     pub fn has_room(&self, bytes: usize) -> bool {
         self.store
             .is_none_or(|store| !store.pool.is_crowded() && store.budget.excess(needed(bytes)) == 0)
+            && !self.is_near_ceiling(bytes)
     }
 
-    /// Returns whether a locked shard takes half of the memory limit, as it does with a collection that large.
+    /// Returns whether a locked shard takes half of the cache's memory, as it does with a collection that large.
     pub fn has_large_shard(&self) -> bool {
-        let limit = self.store.map_or(0, |store| store.budget.limit());
-        limit > 0 && self.guards.iter().flatten().any(|shard| shard.charged as u64 >= limit / 2)
+        let Some(store) = self.store.filter(|store| store.budget.limit() > 0) else { return false };
+        let mut sizes =
+            self.guards.iter().flatten().map(|it| it.charged.saturating_sub(it.exempt_bytes()));
+        sizes.any(|bytes| bytes as u64 >= store.budget.limit_of_cache() / 2)
     }
 
     /// Checks that the collection of a key could grow by `bytes` if all other keys were evicted. Otherwise, they would be
@@ -62,11 +65,15 @@ impl Keyspace<'_> {
         }
         let (store, hash, db, now) = self.prepare(key);
         let (budget, shard) = (&store.budget, self.shard(hash));
-        if ((shard.footprint() + bytes) as u64) < budget.limit() / 2 {
+        let of_cache = (shard.footprint() + bytes).saturating_sub(shard.exempt_bytes());
+        if (of_cache as u64) < budget.limit_of_cache() / 2 {
             return Ok(());
         }
-        let Some(handle) = shard.find(hash, db, key, now, budget) else { return Ok(()) };
-        let others = budget.used().saturating_sub(shard.entries.charge(handle)) as u64;
+        // An exempt collection has its ceiling instead.
+        let found = shard.find(hash, db, key, now, budget);
+        let Some(handle) = found.filter(|&it| !shard.entries.is_exempt(it)) else { return Ok(()) };
+        let stays = shard.entries.charge(handle) as u64 + budget.exempt();
+        let others = (budget.used() as u64).saturating_sub(stays);
         // With `noeviction`, nothing is evicted anyway.
         let fits = budget.policy() == Policy::NoEviction
             || excess + budget.limit() / UNEVICTABLE_PART <= others;
@@ -83,7 +90,7 @@ impl Keyspace<'_> {
         if budget.excess(need) == 0 {
             return Ok(());
         }
-        if !budget.could_hold(bytes) {
+        if !budget.could_fit(bytes) {
             return Err(Error::OutOfMemory);
         }
         self.defer(need, budget).unwrap_or_else(|| self.free_room(need))

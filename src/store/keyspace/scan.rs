@@ -109,6 +109,9 @@ impl Keyspace<'_> {
             }
             let mut scan_at = ScanCursor::at(here, first | cursor.position);
             for _ in 0..BUCKETS_PER_STEP {
+                if !scan_at.skip_to_key(shard, db) || scan_at.slot() != Some(slot) {
+                    return None;
+                }
                 let passed = visit_bucket(store, shard, &mut scan_at, (db, now), |_| true, visitor);
                 let continues = visitor.continues(passed);
                 if scan_at.slot() != Some(slot) {

@@ -47,6 +47,11 @@ impl<'a> Glimpse<'a> {
         self.shard.outline(self.handle, self.now, self.budget)
     }
 
+    /// Returns how many bytes it counts towards the ceiling of exempt keys.
+    pub(crate) fn exempt_bytes(&self) -> usize {
+        self.shard.exempt_bytes_of(self.handle)
+    }
+
     /// Returns the number of bytes that it takes now.
     pub(crate) fn stored_bytes(&self) -> usize {
         self.shard.entries.charge(self.handle)
@@ -204,7 +209,12 @@ impl Keyspace<'_> {
         self.with_shard(here, |store, shard| {
             for _ in 0..BUCKETS_PER_STEP {
                 let is_wanted = |key: &[u8]| limit.has(key);
-                let passed = visit_bucket(store, shard, scan_at, (db, now), is_wanted, visitor);
+                // The next key may be in a slot beyond the limit.
+                let is_at_key = scan_at.skip_to_key(shard, db) && limit.contains(*scan_at);
+                let passed = match is_at_key {
+                    true => visit_bucket(store, shard, scan_at, (db, now), is_wanted, visitor),
+                    false => 0,
+                };
                 limit.seek(scan_at);
                 if !visitor.continues(passed) || scan_at.shard() != here {
                     break;

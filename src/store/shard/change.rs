@@ -111,7 +111,7 @@ impl Shard {
                 new
             }
         };
-        let list = self.entries.meta(handle).list();
+        let list = self.entries.list(handle);
         self.eviction.order.recharge(list, old_charge, self.entries.charge(handle));
         if content.expires_at != 0 {
             self.schedule(handle, content.tag, content.expires_at, now);
@@ -135,7 +135,7 @@ impl Shard {
         let was_compressed = self.entries.is_compressed(handle);
         let (tag, expires_at) = (self.entries.meta(handle).tag(), self.entries.expires_at(handle));
         let key = self.entries.key(handle).to_vec();
-        let (list, charge) = (self.entries.meta(handle).list(), self.entries.charge(handle));
+        let (list, charge) = (self.entries.list(handle), self.entries.charge(handle));
         let taken = (!was_compressed).then(|| self.entries.take_string(handle)).flatten();
         self.eviction.order.recharge(list, charge, self.entries.charge(handle));
         let mut bytes = match taken {

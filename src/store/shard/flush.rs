@@ -20,6 +20,8 @@ const SEARCHES_MAX: usize = 10;
 pub(super) struct Dead {
     keys: u64,
     position: u32,
+    /// The former tag of the database that was flushed last. Its directory, if it has one, saves the search.
+    listed: Option<u8>,
 }
 
 impl Shard {
@@ -50,6 +52,7 @@ impl Shard {
                     let old = self.tags.replace(db, tag);
                     self.followers.watched.retag(|of| if of == old { tag } else { of });
                     self.dead.keys += keys;
+                    self.dead.listed = Some(old);
                     self.stats.changes += keys;
                 }
             }
@@ -61,6 +64,7 @@ impl Shard {
                 old.report_saved(budget);
                 budget.release(old.charged);
                 budget.note_garbage(old.charged_garbage, 0);
+                budget.note_exempt(old.exempt.charged, 0);
                 self.stats = old.stats;
                 self.ages = old.ages.clone();
                 self.reported_reads = old.reported_reads;
@@ -107,6 +111,9 @@ impl Shard {
             }
         }
         self.tags.swap(a, b);
+        if self.exemptions().is_some_and(|rules| rules.has_database(a) != rules.has_database(b)) {
+            self.begin_review();
+        }
         self.forget_readers(budget);
         let (a, b) = (self.tags.of(a), self.tags.of(b));
         if a == b || self.followers.watched.is_empty() {
@@ -148,7 +155,9 @@ impl Shard {
         let before = self.dead.keys;
         for _ in 0..buckets {
             let mut handles: SmallVec<[u32; 32]> = SmallVec::new();
-            let position = self.dead.position;
+            let listed = self.dead.listed.filter(|&tag| self.tags.db(tag).is_none());
+            let listed = listed.and_then(|tag| self.directory(tag)?.first().copied());
+            let position = listed.unwrap_or(self.dead.position);
             let next = self.index.scan(position, &self.entries, |handle| handles.push(handle));
             handles.iter().for_each(|&handle| self.entries.arena.prefetch(handle));
             for handle in handles {
@@ -157,7 +166,9 @@ impl Shard {
                     self.remove_dead(handle, hash, budget);
                 }
             }
-            self.dead.position = next.unwrap_or(0);
+            if listed.is_none() {
+                (self.dead.position, self.dead.listed) = (next.unwrap_or(0), None);
+            }
             if self.dead.keys == 0 {
                 break;
             }

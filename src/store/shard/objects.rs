@@ -88,7 +88,7 @@ impl Shard {
             (needed, change(object), object.next_upkeep())
         })?;
         if after != before {
-            let list = self.entries.meta(handle).list();
+            let list = self.entries.list(handle);
             self.eviction.order.recharge(list, before, after);
             self.charge(budget);
         }

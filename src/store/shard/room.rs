@@ -11,17 +11,38 @@ const EVICTIONS_MAX: usize = 64;
 const PATIENCE: usize = 16;
 
 impl Shard {
-    /// Follows a change of the policy.
+    /// Follows a change of the policy or the exemptions.
     #[inline]
     pub(in crate::store) fn follow(&mut self, budget: &Budget) {
-        if !budget.has_policy(self.eviction.policy()) {
-            self.change_policy(budget.policy(), budget);
+        if self.followed != budget.version() {
+            self.adopt_policy(budget);
         }
     }
 
     #[cold]
-    fn change_policy(&mut self, policy: Policy, budget: &Budget) {
-        if self.eviction.follow(policy) {
+    pub(super) fn adopt_policy(&mut self, budget: &Budget) {
+        let version = budget.version();
+        self.follow_exemptions(budget);
+        let has_exemptions = self.exemptions().is_some();
+        if self.eviction.follow(budget.policy(), has_exemptions) {
+            self.followed = version;
+        }
+        self.charge(budget);
+    }
+
+    /// Returns the entry to evict next, if there is one.
+    #[inline]
+    pub(super) fn victim(&mut self, now: u64, budget: &Budget) -> Option<u32> {
+        loop {
+            let Shard { entries, index, eviction, wheel, .. } = self;
+            let victim = eviction.victim(entries, index, wheel, now, budget);
+            match victim {
+                // The review may not have reached the key yet.
+                Some(handle) if self.exemptions().is_some() && self.review(handle) => {}
+                // The only keys to evict may be those that still have the marks of earlier rules.
+                None if self.review_some() => {}
+                _ => return victim,
+            }
             self.charge(budget);
         }
     }
@@ -38,9 +59,8 @@ impl Shard {
     /// Returns the rank of the key that would be evicted next, under an LFU policy or `volatile-ttl`.
     pub(in crate::store) fn next_rank(&mut self, now: u64, budget: &Budget) -> Option<u64> {
         self.follow(budget);
-        let Shard { entries, index, eviction, wheel, .. } = self;
-        let handle = eviction.victim(entries, index, wheel, now, budget)?;
-        Some(eviction.rank(entries, handle, now, budget))
+        let handle = self.victim(now, budget)?;
+        Some(self.eviction.rank(&self.entries, handle, now, budget))
     }
 
     /// Removes a few entries if the arena is nearly full and the policy permits it, and compacts the others so that

@@ -23,7 +23,13 @@ impl Shard {
 
     /// Returns the number of entries that the policy may evict, including those that have expired or were flushed.
     pub(in crate::store) fn evictable(&self) -> usize {
-        if self.eviction.policy().is_volatile() { self.wheel.len() } else { self.index.len() }
+        if self.exempt_keys() > 0 {
+            self.eviction.listed()
+        } else if self.eviction.policy().is_volatile() {
+            self.wheel.len()
+        } else {
+            self.index.len()
+        }
     }
 
     /// Returns the number of keys in some hash slots, of all databases. `number` is that of the shard. On a store that

@@ -2,7 +2,7 @@
 
 use super::Key;
 
-/// Number of counters. A key with more than this fraction (1/n) of all accesses is sure to have one.
+/// Default number of counters. A key with more than this fraction (1/n) of all accesses is sure to have one.
 const KEYS_MAX: usize = 64;
 /// Bytes of a key that are kept.
 const KEY_BYTES_MAX: usize = 128;
@@ -30,17 +30,32 @@ struct Counted {
 }
 
 /// Keys and their counts.
-#[derive(Default)]
-pub(super) struct HotKeys {
+pub(crate) struct HotKeys {
     keys: Vec<Counted>,
+    counters: usize,
     all: u64,
 }
 
+impl Default for HotKeys {
+    fn default() -> Self {
+        HotKeys::with_counters(KEYS_MAX)
+    }
+}
+
 impl HotKeys {
+    pub(crate) fn with_counters(counters: usize) -> Self {
+        HotKeys { keys: Vec::new(), counters, all: 0 }
+    }
+
     pub(super) fn count(&mut self, key: Key<'_>) {
-        self.all += 1;
+        self.add(key, 1);
+    }
+
+    /// Adds any amount to the count of a key, such as the time that a request for it has taken.
+    pub(crate) fn add(&mut self, key: Key<'_>, amount: u64) {
+        self.all += amount;
         if let Some(known) = self.keys.iter_mut().find(|k| k.hash == key.hash && k.db == key.db) {
-            known.count += 1;
+            known.count += amount;
             return;
         }
         let name = &key.name[..key.name.len().min(KEY_BYTES_MAX)];
@@ -48,10 +63,10 @@ impl HotKeys {
             hash: key.hash,
             db: key.db,
             key: name.into(),
-            count: inherited + 1,
+            count: inherited + amount,
             inherited,
         };
-        if self.keys.len() < KEYS_MAX {
+        if self.keys.len() < self.counters {
             self.keys.push(new(0));
         } else if let Some(least) = self.keys.iter_mut().min_by_key(|k| k.count) {
             *least = new(least.count);
@@ -61,6 +76,17 @@ impl HotKeys {
     /// Returns the number of counted accesses to all keys.
     pub(super) fn all(&self) -> u64 {
         self.all
+    }
+
+    /// Returns all counted keys, the hottest first, however small their shares. Inherited counts are left out.
+    pub(crate) fn ranking(&self) -> Vec<HotKey> {
+        let hot = |key: &Counted| {
+            let uses = key.count - key.inherited;
+            HotKey { key: key.key.to_vec(), uses, share: uses as f64 / self.all.max(1) as f64 }
+        };
+        let mut list: Vec<HotKey> = self.keys.iter().map(hot).collect();
+        list.sort_by_key(|key| std::cmp::Reverse(key.uses));
+        list
     }
 
     /// Halves all counts.
@@ -76,19 +102,9 @@ impl HotKeys {
     /// Returns the hottest keys; each counted access stands for `each`. Inherited counts are left out. A key that was
     /// counted once, or has less than one in [`TELLING`] of all accesses, is not hot.
     pub(super) fn list(&self, each: u64) -> Vec<HotKey> {
-        let mut list: Vec<HotKey> = self
-            .keys
-            .iter()
-            .map(|key| (key, key.count - key.inherited))
-            .filter(|(_, own)| *own > 1 && own * TELLING >= self.all)
-            .map(|(key, own)| HotKey {
-                key: key.key.to_vec(),
-                uses: own * each,
-                share: own as f64 / self.all.max(1) as f64,
-            })
-            .collect();
-        list.sort_by_key(|key| std::cmp::Reverse(key.uses));
-        list
+        let is_hot = |key: &HotKey| key.uses > 1 && key.uses * TELLING >= self.all;
+        let hot = self.ranking().into_iter().filter(is_hot);
+        hot.map(|key| HotKey { uses: key.uses * each, ..key }).collect()
     }
 }
 

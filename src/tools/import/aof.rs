@@ -327,12 +327,19 @@ fn replaces_keys(found: Found, args: Args<'_>) -> bool {
 
 /// Returns whether a TTL counts from now. Servers before 6.2 record some that way, as do people who write such files.
 fn has_relative_ttl(found: Found, args: Args<'_>) -> bool {
-    let options = |from: u64| (from as usize..args.len()).take_while(|&at| !args.is(at, "FIELDS"));
+    // Options may stand before or after the fields of a hash, which may be named like options.
+    let fields = (2..args.len()).find(|&at| args.is(at, "FIELDS")).map_or(0..0, |at| {
+        let step = if found.full_name == "hsetex" { 2 } else { 1 };
+        let len = number(args, at + 1).unwrap_or(0).min(args.len() as u64) as usize;
+        at..at + 2 + len * step
+    });
+    let is_field = |at: &usize| found.row.group == Group::Hash && fields.contains(at);
+    let options = |from: u64| (from as usize..args.len()).filter(|at| !is_field(at));
     let has_duration = |from| options(from).any(|at| args.is(at, "EX") || args.is(at, "PX"));
     match found.full_name {
         "setex" | "psetex" | "expire" | "pexpire" | "hexpire" | "hpexpire" => true,
         "set" => has_duration(3),
-        "getex" | "hgetex" | "hsetex" => has_duration(2),
+        "getex" | "hgetex" | "hsetex" | "increx" => has_duration(2),
         "msetex" => number(args, 1)
             .is_some_and(|keys| has_duration(keys.saturating_add(1).saturating_mul(2))),
         "restore" => args.at(2) != b"0" && !options(4).any(|at| args.is(at, "ABSTTL")),

@@ -118,6 +118,10 @@ impl Loader {
                 loaded
                     .with_context(|| format!("cannot load the library \"{}\"", head.escape_ascii()))
             }
+            Record::Blessed => {
+                remark(crate::dump::rdb::BLESSED);
+                Ok(())
+            }
             Record::Module(_) if !std::mem::replace(&mut self.has_handled_indexes, true) => {
                 remark(search::NOT_IN_FILES);
                 Ok(())

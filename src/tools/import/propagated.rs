@@ -67,14 +67,6 @@ pub(super) fn ordinary(args: Args<'_>) -> Option<ArgsBuf> {
         let (at, mut words) = (limit_of_exact_trim(args)?, all());
         words.drain(at..at + 2);
         words
-    } else if is_any(&["HPEXPIREAT", "HSETEX"]) {
-        // Redis 8.8 keeps the order in which its client gave the fields and the options.
-        let at = (2..args.len()).find(|&at| args.is(at, "FIELDS"))?;
-        let each = if args.is(0, "HSETEX") { 2 } else { 1 };
-        let len = usize::try_from(number(args, at + 1)?).ok()?.checked_mul(each)?.checked_add(2)?;
-        let mut words = (len < args.len() - at).then(all)?;
-        words[at..].rotate_left(len);
-        words
     } else {
         return None;
     };
@@ -118,13 +110,6 @@ mod tests {
             ("XTRIM s MAXLEN = 0 LIMIT 100 ACKED", Some("XTRIM s MAXLEN = 0 ACKED")),
             ("XADD s MAXLEN = 1 1-0 LIMIT 3", None),
             ("XTRIM s MAXLEN ~ 0 LIMIT 100", None),
-            ("HPEXPIREAT h 9 FIELDS 1 FIELDS NX", Some("HPEXPIREAT h 9 NX FIELDS 1 FIELDS")),
-            (
-                "HSETEX FIELDS FNX FIELDS 1 a 1 PXAT 9",
-                Some("HSETEX FIELDS FNX PXAT 9 FIELDS 1 a 1"),
-            ),
-            ("HPEXPIREAT h 9 NX FIELDS 2 a NX", None),
-            ("HSETEX h FIELDS 9223372036854775807 a", None),
         ] {
             let words = |args: ArgsBuf| args.args().from(0).collect::<Vec<_>>().join(&b' ');
             assert_eq!(ordinary(build(sent).args()).map(words), wanted.map(Vec::from), "{sent}");

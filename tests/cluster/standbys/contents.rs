@@ -10,7 +10,8 @@ pub const WRITES: &str = "SET s# v# EX 1000#;APPEND s# x;INCRBYFLOAT n# 0.#;SETB
     HSET h# f# #;HEXPIRE h# 1000# FIELDS 1 f#;RPUSH l# # #;LMOVE l# l# LEFT RIGHT;SADD t# # # x#;SPOP t#;\
     SUNIONSTORE t# t# t#;ZINCRBY z# # m#;ZPOPMIN z#;GEOADD g # # p#;PFADD p# ##;PFCOUNT p#;RENAME l# l#;\
     EXPIRE z# 1000#;XADD x MAXLEN ~ 50 * f #;XGROUP CREATE x g# 0 MKSTREAM;XAUTOCLAIM x g# c# 0 0 COUNT 1;\
-    XREADGROUP GROUP g# c# COUNT 2 STREAMS x >;LPUSH huge #;RPOP huge;SETRANGE long 99999# #;COPY h# h# DB 1 REPLACE";
+    XREADGROUP GROUP g# c# COUNT 2 STREAMS x >;XREADGROUP GROUP g# c# COUNT 1 CLAIM # STREAMS x >;\
+    LPUSH huge #;RPOP huge;SETRANGE long 99999# #;COPY h# h# DB 1 REPLACE";
 
 pub fn owner_with(args: &[&str]) -> Cluster {
     let home = Home::new();

@@ -198,3 +198,53 @@ fn trimming_with_regard_to_groups_counts_memory() {
         assert!(predicted > 0 && predicted <= before - stream.heap_bytes());
     }
 }
+
+#[test]
+fn entries_are_claimed_by_release_and_then_by_age() {
+    let (mut stream, mut random) = (Stream::new(), fastrand::Rng::with_seed(1));
+    for ms in 1..=300 {
+        let fields = [&b"f"[..], b"v"].into_iter();
+        stream.log.add(NewId::Exactly(Id::new(ms, 0)), fields, 0, LIMITS).unwrap();
+    }
+    stream.add_group(b"g", Id::ZERO, None);
+    // The pending entries in the order of claiming, each with its consumer.
+    let mut order: Vec<(Id, Option<u8>)> = Vec::new();
+    for now in 1..5000 {
+        let (id, consumer) = (Id::new(random.u64(1..=300), 0), random.u8(..3));
+        let mut group = stream.group_mut(b"g").unwrap();
+        match random.u8(..100) {
+            0 => {
+                group.remove_consumer(&[consumer]);
+                order.retain(|it| it.1 != Some(consumer));
+            }
+            1..10 => {
+                group.acknowledge(id);
+                order.retain(|it| it.0 != id);
+            }
+            10..30 if now > 500 => {
+                assert!(group.release(id, |count| count, true));
+                order.retain(|it| it.0 != id);
+                order.insert(order.partition_point(|it| it.1.is_none()), (id, None));
+            }
+            30..45 if now > 400 => {
+                let claimed = group.claim_idle(&[consumer], 0, 1, now);
+                assert_eq!(claimed.first().map(|it| it.entry.id), order.first().map(|it| it.0));
+                order.drain(..claimed.len());
+                order.extend(claimed.iter().map(|it| (it.entry.id, Some(consumer))));
+            }
+            45..50 => stream.clean_up(),
+            _ => {
+                let claim = Claim { force: true, ..Claim::default() };
+                group.claim(&[consumer], std::iter::once(id), claim, now);
+                order.retain(|it| it.0 != id);
+                order.push((id, Some(consumer)));
+            }
+        }
+        let group = stream.group(b"g").unwrap();
+        let released = order.iter().filter(|it| it.1.is_none()).map(|it| it.0);
+        assert!(group.released().eq(released) && group.pending_len() == order.len());
+        assert_eq!(stream.heap_bytes(), stream.count_heap());
+    }
+    assert_eq!(stream.clone().count_heap(), stream.heap_bytes());
+    while stream.free_slice() {}
+}

@@ -34,7 +34,7 @@ fn set_root(
 ) -> Result<bool, Error> {
     let document = Document::new(text);
     if document.heap_bytes() > args.payload_len() {
-        cx.keyspace.make_room(document.heap_bytes())?;
+        cx.keyspace.make_room_for(key(args), document.heap_bytes())?;
     }
     let expires_at = match (deadline(cx.keyspace, key(args))?, condition) {
         (Some(_), Condition::IfAbsent) | (None, Condition::IfPresent) => return Ok(false),

@@ -1,4 +1,4 @@
-//! Consumer groups of streams, except XREADGROUP.
+//! Consumer groups of streams, except XREADGROUP and XNACK.
 
 use super::{all_ids, ids, put_entries};
 use crate::collections::stream::{Claim, Entry, GroupMut, Id, Pending, Stream};
@@ -259,7 +259,8 @@ pub(crate) fn xpending(
         return Ok(());
     };
     let idle = |pending: &Pending<'_>| now.saturating_sub(pending.time);
-    let wanted = |pending: &Pending<'_>| idle(pending) >= min_idle;
+    let is_released = |pending: &Pending<'_>| group.release_of(pending).is_some();
+    let wanted = |pending: &Pending<'_>| idle(pending) >= min_idle || is_released(pending);
     let pending: Vec<_> = match consumer {
         Some(consumer) => {
             let pending = group.pending_of(consumer, start).take_while(|it| it.id <= end);
@@ -275,7 +276,7 @@ pub(crate) fn xpending(
         reply.array(4);
         ids::put(reply, pending.id);
         reply.bulk(pending.consumer);
-        reply.int(idle(&pending) as i64);
+        reply.int(if is_released(&pending) { -1 } else { idle(&pending) as i64 });
         reply.int(pending.count as i64);
     }
     Ok(())

@@ -120,13 +120,18 @@ fn full(reply: &mut Reply<'_>, stream: &Stream, count: usize) {
     reply.bulk(b"groups");
     reply.array(stream.groups_len());
     for group in stream.groups() {
-        reply.map(7);
+        // Programs that know only the reply of Redis 7 get it as long as they release no entries.
+        let released = Some(group.released_len()).filter(|&len| len > 0);
+        reply.map(7 + usize::from(released.is_some()));
         reply.bulk(b"name");
         reply.bulk(group.name());
         put_id(reply, "last-delivered-id", group.last_id());
         put_known(reply, "entries-read", group.entries_read());
         put_known(reply, "lag", group.lag());
         put_int(reply, "pel-count", group.pending_len() as i64);
+        if let Some(len) = released {
+            put_int(reply, "nacked-count", len as i64);
+        }
         reply.bulk(b"pending");
         reply.array(group.pending_len().min(count));
         for pending in group.pending(Id::ZERO).take(count) {

@@ -1,11 +1,12 @@
 //! XREAD and XREADGROUP.
 
+use super::claiming::{Claiming, check_claiming, put_reclaimed};
 use super::groups::{change_group, no_group};
 use super::{ids, put_entries, put_entry};
 use crate::collections::stream::{Entry, Id, Stream};
 use crate::command::options::{check_reply, int, timeout_ms};
 use crate::command::row::{Context, Waits};
-use crate::resp::{Args, ArgsBuf, Error, Proto, Reply};
+use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply};
 use crate::state::{Awaited, BlockingRequest, Layout};
 use crate::stats::now_us;
 use crate::store::Keyspace;
@@ -13,6 +14,10 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 const NO_GROUP: Error = Error::new("ERR Missing GROUP option for XREADGROUP");
+const IN_XREADGROUP: &str = " in XREADGROUP with GROUP option";
+
+/// How often a request with CLAIM may name one stream. Each mention may claim all of its pending entries anew.
+const CLAIMS_OF_STREAM_MAX: usize = 4;
 
 /// The arguments of XREAD or XREADGROUP.
 struct Reading<'a> {
@@ -24,6 +29,8 @@ struct Reading<'a> {
     group: Option<(&'a [u8], &'a [u8])>,
     /// Whether NOACK is given: entries do not become pending.
     acknowledged: bool,
+    /// CLAIM: pending entries that have been idle for this many milliseconds come before new ones.
+    min_idle: Option<u64>,
     /// The keys, each with the id to start after.
     streams: Vec<(&'a [u8], &'a [u8])>,
 }
@@ -38,6 +45,7 @@ fn parse<'a>(now: u64, args: Args<'a>, by_group: bool) -> Result<Reading<'a>, Er
         block: None,
         group: None,
         acknowledged: false,
+        min_idle: None,
         streams: Vec::new(),
     };
     let mut at = 1;
@@ -49,6 +57,13 @@ fn parse<'a>(now: u64, args: Args<'a>, by_group: bool) -> Result<Reading<'a>, Er
         } else if more > 0 && args.is(at, "COUNT") {
             let count = usize::try_from(int(args.at(at + 1))?).unwrap_or(0);
             reading.count = if count == 0 { usize::MAX } else { count };
+            at += 2;
+        } else if more > 0 && args.is(at, "CLAIM") {
+            only_by_group("CLAIM")?;
+            let invalid = |_| Error::new("ERR min-idle-time is not an integer or out of range");
+            let negative = |_| Error::new("ERR min-idle-time must be a positive integer");
+            let min_idle = int(args.at(at + 1)).map_err(invalid)?;
+            reading.min_idle = Some(u64::try_from(min_idle).map_err(negative)?);
             at += 2;
         } else if more > 0 && args.is(at, "STREAMS") {
             if more % 2 == 1 {
@@ -82,6 +97,7 @@ impl Reading<'_> {
     /// Returns an equivalent request with BLOCK, in which no option is repeated.
     fn request(&self, name: &[u8]) -> BlockingRequest {
         let (block, count) = (self.block.unwrap_or(0).to_string(), self.count.to_string());
+        let min_idle = self.min_idle.map(|ms| ms.to_string());
         let mut words = vec![name, b"BLOCK", block.as_bytes()];
         if self.count != usize::MAX {
             words.extend([&b"COUNT"[..], count.as_bytes()]);
@@ -91,6 +107,9 @@ impl Reading<'_> {
         }
         if self.acknowledged {
             words.push(b"NOACK");
+        }
+        if let Some(min_idle) = &min_idle {
+            words.extend([&b"CLAIM"[..], min_idle.as_bytes()]);
         }
         words.push(b"STREAMS");
         let keys = words.len()..words.len() + self.streams.len();
@@ -154,6 +173,11 @@ fn history(last: &[u8]) -> Result<Option<Id>, Error> {
 /// Returns the name of the consumer group by which a request reads, if any.
 pub(crate) fn group_name(args: Args<'_>) -> Option<&[u8]> {
     parse(0, args, true).ok()?.group.map(|(name, _)| name)
+}
+
+/// Returns the idle time after which a request claims pending entries, if it is XREADGROUP with CLAIM.
+pub(crate) fn claimed_after(args: Args<'_>) -> Option<u64> {
+    parse(0, args, true).ok()?.min_idle
 }
 
 /// Parses the id of an entry. Without a sequence number, it is the first of its time.
@@ -265,7 +289,10 @@ pub(crate) fn xreadgroup(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let reading = parse(cx.now(), args, true)?;
-    read_group(cx, &reading, reply)?;
+    match reading.min_idle {
+        Some(min_idle) => claim_and_read(cx, &reading, min_idle, reply)?,
+        None => read_group(cx, &reading, reply)?,
+    }
     if reading.streams.len() > 1 && cx.keyspace.is_journaled() {
         let (request, mut by_key) = (reading.request(args.at(0)), HashMap::<_, Vec<_>>::new());
         request
@@ -294,7 +321,7 @@ fn read_group(
         let stream = cx.keyspace.read::<Stream>(key)?;
         let Some((stream, group)) = stream.and_then(|stream| Some((stream, stream.group(name)?)))
         else {
-            return Err(no_group(key, name, " in XREADGROUP with GROUP option"));
+            return Err(no_group(key, name, IN_XREADGROUP));
         };
         let history = history(last)?;
         if history.is_some() {
@@ -360,6 +387,61 @@ fn read_group(
             put_history(reply, &entries);
             !entries.is_empty()
         })?;
+    }
+    Ok(())
+}
+
+/// Executes XREADGROUP with CLAIM. What a stream gives is known only after it has given it, so the parts of the reply
+/// are collected first.
+fn claim_and_read(
+    cx: &mut Context<'_, '_>,
+    reading: &Reading<'_>,
+    min_idle: u64,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    let Reading { count, group, acknowledged, ref streams, .. } = *reading;
+    let (name, consumer) = group.ok_or(NO_GROUP)?;
+    let mut mentions: HashMap<&[u8], usize> = HashMap::new();
+    for &(key, last) in streams {
+        if cx.keyspace.read::<Stream>(key)?.and_then(|stream| stream.group(name)).is_none() {
+            return Err(no_group(key, name, IN_XREADGROUP));
+        }
+        history(last)?;
+        if *mentions.entry(key).and_modify(|times| *times += 1).or_insert(1) > CLAIMS_OF_STREAM_MAX
+        {
+            let text =
+                format!("ERR with CLAIM, name a stream at most {CLAIMS_OF_STREAM_MAX} times");
+            return Err(Error::from(text));
+        }
+    }
+    check_claiming(cx)?;
+    let claiming = Claiming { consumer, min_idle, count, acknowledged, now: cx.unix_ms() };
+    let (mut parts, mut due) = (Output::default(), 0);
+    for &(key, last) in streams {
+        let (part, history) = (&mut Reply::new(&mut parts, reply.proto), history(last)?);
+        change_group(cx, (key, name), |group| {
+            if let Some(start) = history {
+                let entries = group.read_again(consumer, start, count, claiming.now);
+                due += 1;
+                begin_stream(part, key);
+                put_history(part, &entries);
+                return !entries.is_empty();
+            }
+            let has_grown = group.order_by_age();
+            let entries = claiming.take(group);
+            if !entries.is_empty() {
+                due += 1;
+                begin_stream(part, key);
+                put_reclaimed(part, &entries);
+            }
+            has_grown || !entries.is_empty()
+        })?;
+    }
+    if due == 0 {
+        reply.null_array();
+    } else {
+        begin(reply, due);
+        reply.append(&mut parts);
     }
     Ok(())
 }

@@ -17,10 +17,26 @@ fn add(
         None => 0,
     };
     let new = old.checked_add(by).ok_or(Error::new("ERR increment or decrement would overflow"))?;
-    let mut text = itoa::Buffer::new();
-    cx.keyspace.put(key(args), text.format(new).as_bytes().into(), Expiry::Keep)?;
-    cx.keyspace.notify(Classes::STRING, "incrby", key(args));
+    put_integer(cx, key(args), new)?;
     reply.int(new);
+    Ok(())
+}
+
+/// Stores the result of an increment, and publishes its event.
+#[inline]
+pub(super) fn put_integer(cx: &mut Context<'_, '_>, key: &[u8], new: i64) -> Result<(), Error> {
+    let mut text = itoa::Buffer::new();
+    cx.keyspace.put(key, text.format(new).as_bytes().into(), Expiry::Keep)?;
+    cx.keyspace.notify(Classes::STRING, "incrby", key);
+    Ok(())
+}
+
+/// Does the same for an increment by a floating-point number.
+pub(super) fn put_float(cx: &mut Context<'_, '_>, key: &[u8], text: &str) -> Result<(), Error> {
+    // Redis does not store the result as an integer even if it is one.
+    let form = if parse_int(text.as_bytes()).is_some() { Form::Embedded } else { Form::Natural };
+    cx.keyspace.put_as(key, text.as_bytes().into(), Expiry::Keep, form)?;
+    cx.keyspace.notify(Classes::STRING, "incrbyfloat", key);
     Ok(())
 }
 
@@ -71,10 +87,7 @@ pub(crate) fn incrbyfloat(
     let (old, by) = old.zip(Extended::parse(args.at(2))).ok_or(Error::NOT_FLOAT)?;
     let text = old.add(by).print();
     let text = text.ok_or(Error::new("ERR increment would produce NaN or Infinity"))?;
-    // Redis does not store the result as an integer even if it is one.
-    let form = if parse_int(text.as_bytes()).is_some() { Form::Embedded } else { Form::Natural };
-    cx.keyspace.put_as(key(args), text.as_bytes().into(), Expiry::Keep, form)?;
-    cx.keyspace.notify(Classes::STRING, "incrbyfloat", key(args));
+    put_float(cx, key(args), &text)?;
     reply.bulk(text.as_bytes());
     Ok(())
 }

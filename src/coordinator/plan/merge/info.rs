@@ -42,6 +42,8 @@ const SUMS: &[&str] = &[
     "compression_saved_bytes",
     "compression_dictionaries",
     "compression_dictionary_bytes",
+    "exempt_bytes",
+    "exempt_ceiling",
 ];
 /// Fields that are summed over processes, as several nodes may share one.
 const PROCESS_SUMS: [&str; 4] =

@@ -99,40 +99,54 @@ impl Survey {
     }
 
     pub(super) async fn run(&self, socket: Socket) -> Result<Batch> {
-        let room = Some(ask_room(socket, &self.store).await?).filter(|_| self.must_fit);
-        let mut room = room.unwrap_or(Room::UNLIMITED);
+        let info = ask_memory(socket).await?;
+        let room = Room::of(&info, &self.store).filter(|_| self.must_fit);
+        let mut refused = SlotSet::default();
+        if let Some(room) = room.and_then(|room| room.for_exempt(&info))
+            && self.store.budget.exempt() > room.free
+        {
+            let sizes = self.measure(&self.slots, room).await;
+            refused = fit_largest_first(&self.slots, &sizes, room.free, 0).refused;
+        }
+        let slots = self.slots.without(&refused);
+        let mut batch = self.choose_among(&slots, room.unwrap_or(Room::UNLIMITED)).await;
+        batch.refused.add(&refused);
+        Ok(batch)
+    }
+
+    async fn choose_among(&self, offered: &SlotSet, mut room: Room) -> Batch {
         room.evicts &= !self.cluster.forbids_eviction.load(Relaxed);
         let saved = if room.density.is_some() { 0 } else { self.store.compression.saved() };
         let is_tight = self.store.budget.used() as u64 + saved > room.free;
         if !self.is_leaving {
             let mut refused = SlotSet::default();
             if is_tight {
-                let sizes = self.measure(&self.slots, room).await;
-                refused = choose_large(&self.slots, &sizes, room).refused;
+                let sizes = self.measure(offered, room).await;
+                refused = choose_large(offered, &sizes, room).refused;
             }
-            return Ok(Batch { slots: self.slots.without(&refused), refused });
+            return Batch { slots: offered.without(&refused), refused };
         }
-        let (mut slots, mut others) = (self.first_slots(), SlotSet::default());
+        let (mut slots, mut others) = (self.first_slots(offered), SlotSet::default());
         if is_tight && !room.evicts {
             // Small slots must not take the only room that a large one has.
             let largest = self.largest.get_or_init(|| self.find_largest(room)).await;
-            slots.add(&largest.and(&self.slots));
+            slots.add(&largest.and(offered));
             others = largest.and(&self.others);
         }
         let mut measured = slots.clone();
         measured.add(&others);
-        Ok(choose(&slots, &others, &self.measure(&measured, room).await, room))
+        choose(&slots, &others, &self.measure(&measured, room).await, room)
     }
 
     /// Returns the first slots, as many as have the keys for a batch.
-    fn first_slots(&self) -> SlotSet {
+    fn first_slots(&self, offered: &SlotSet) -> SlotSet {
         let keys = |slots: &SlotSet| self.store.lock_none(0, self.now_ms()).keys_of(slots);
-        let all = keys(&self.slots);
+        let all = keys(offered);
         if all <= KEYS_MIN {
-            return self.slots.clone();
+            return offered.clone();
         }
         let wanted = (all / BATCHES).clamp(KEYS_MIN, KEYS_MAX);
-        let slots: Vec<u16> = each(&self.slots).collect();
+        let slots: Vec<u16> = each(offered).collect();
         let up_to = |last: u16| set_of(slots.iter().copied().take_while(|&slot| slot <= last));
         let count = slots.partition_point(|&last| keys(&up_to(last)) <= wanted);
         set_of(slots.into_iter().take(count.max(1)))
@@ -171,7 +185,8 @@ impl Survey {
     }
 }
 
-async fn ask_room(mut socket: Socket, store: &Store) -> Result<Room> {
+/// Returns the next owner's reply to `INFO memory`.
+async fn ask_memory(mut socket: Socket) -> Result<String> {
     let start = Instant::now();
     loop {
         socket.send(b"*2\r\n$4\r\nINFO\r\n$6\r\nmemory\r\n").await?;
@@ -180,7 +195,7 @@ async fn ask_room(mut socket: Socket, store: &Store) -> Result<Room> {
         if ErrorCode::of_reply(&replies[0]) != Some(ErrorCode::Busy) || start.elapsed() >= BUSY_MAX
         {
             ensure!(!info.starts_with('-'), "it replied {}", info.trim_end());
-            return Ok(Room::of(&info, store).unwrap_or(Room::UNLIMITED));
+            return Ok(info.into_owned());
         }
         sleep(BUSY_PAUSE).await;
     }
@@ -188,8 +203,13 @@ async fn ask_room(mut socket: Socket, store: &Store) -> Result<Room> {
 
 /// Divides the large ones among some slots into those that fit together, and the others.
 fn choose_large(slots: &SlotSet, sizes: &Sizes, room: Room) -> Batch {
-    let (mut batch, mut free) = (Batch::default(), room.free);
-    for slot in sizes.largest_first(slots, room.limit / LARGE) {
+    fit_largest_first(slots, sizes, room.free, room.limit / LARGE)
+}
+
+/// Divides the slots of more than `above` bytes into those that fit together into `free` bytes, and the others.
+fn fit_largest_first(slots: &SlotSet, sizes: &Sizes, mut free: u64, above: u64) -> Batch {
+    let mut batch = Batch::default();
+    for slot in sizes.largest_first(slots, above) {
         if let Some(rest) = free.checked_sub(sizes.of(slot)) {
             free = rest;
             batch.slots.insert(slot..slot + 1);
@@ -241,7 +261,7 @@ mod tests {
     #[test]
     fn small_slots_leave_room_for_a_large_one() {
         let sizes = Sizes(vec![100, 100, 100, 3000]);
-        let room = |free| Room { free, limit: 6400, evicts: false, density: None };
+        let room = |free| Room { free, limit: 6400, evicts: false, ..Room::UNLIMITED };
         let batch = |slots, refused| Batch { slots: set_of(slots), refused: set_of(refused) };
         let (all, none) = (set_of(0..4), SlotSet::default());
         assert_eq!(choose(&all, &none, &sizes, room(2000)), batch(0..3, 3..4));
