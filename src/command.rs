@@ -15,6 +15,7 @@ mod executor;
 mod expire;
 mod export;
 mod flushing;
+mod hotkeys;
 mod index;
 mod introspect;
 mod keys;
@@ -46,7 +47,6 @@ pub(crate) use admin::config::{
     adopt_setting, changes as config_changes, is_own as is_own_parameter, reconfigure,
     reconfigure_process,
 };
-pub(crate) use admin::hotkeys::COUNT_FIELD as HOTKEYS_COUNT_FIELD;
 pub(crate) use admin::latency::no_samples;
 pub(crate) use admin::leaving::{Memory, needs_authority, remove_node};
 pub(crate) use admin::metadata::{NOT_UPGRADED, Undo, edit as metadata_edit};
@@ -60,6 +60,7 @@ pub use compat::*;
 pub(crate) use connection::names_user;
 pub(crate) use executor::Actor;
 pub(crate) use export::{Export, Exported, Framing};
+pub(crate) use hotkeys::COUNT_FIELD as HOTKEYS_COUNT_FIELD;
 pub use index::Found;
 pub(crate) use keys::copy_options;
 pub use lookup::{LastCommand, all, entries, lookup};

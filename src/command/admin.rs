@@ -3,7 +3,6 @@
 pub(super) mod config;
 pub(super) mod debug;
 pub(super) mod failover;
-pub(super) mod hotkeys;
 pub(super) mod import;
 pub(super) mod intake;
 pub(super) mod larder;

@@ -5,7 +5,7 @@
 //! executor adds what depends on the command: the keys that a tracking client has read, those that blocked clients wait
 //! for, the fill leases that it voids, and the command itself for the journal.
 
-use super::admin::hotkeys::run_measured;
+use super::hotkeys::run_measured;
 use super::index::Found;
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};

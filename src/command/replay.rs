@@ -114,7 +114,14 @@ fn apply_keyless(receiver: &mut Receiver, record: &Record<'_>, scope: &Scope<'_>
         (&Record::Flush(db), Scope::All) => {
             while !receiver.store().lock_none(0, now).try_flush(db) {}
         }
-        (&Record::Swap(a, b), Scope::All) => receiver.store().lock_all(0, now).swap(a, b),
+        (&Record::Swap(a, b), Scope::All) => {
+            let store = receiver.store().clone();
+            let mut keyspace = store.lock_all(0, now);
+            keyspace.swap(a, b);
+            let rules = store.budget.exemptions();
+            let exempts = rules.is_some_and(|it| it.has_database(a) != it.has_database(b));
+            receiver.may_lack_exempt |= exempts && keyspace.stats().evicted > 0;
+        }
         _ => {}
     }
 }
@@ -168,6 +175,11 @@ impl Replay {
     /// Lets the store compress values that do not fit otherwise.
     pub(crate) fn expect_compressed(&mut self) {
         self.receiver.expect_compressed();
+    }
+
+    /// Returns whether keys may have been evicted that a later record has made exempt.
+    pub(crate) fn may_lack_exempt(&self) -> bool {
+        self.receiver.may_lack_exempt
     }
 
     /// Executes a command that adds to the key in its first argument.

@@ -1,7 +1,7 @@
 //! The table of commands: one row each.
 
 use super::admin::intake;
-use super::admin::{config, debug, failover, hotkeys, import, larder, mirror};
+use super::admin::{config, debug, failover, import, larder, mirror};
 use super::admin::{latency, leaving, metadata};
 use super::admin::{saving, server, slowlog, stop, voters};
 use super::columns::{About, Across, Action, Outage, Row, Runner, SearchCommand, row};
@@ -17,7 +17,7 @@ use super::types::{blocking, sort};
 use super::types::{geo, geo_search, hyperloglog, lists};
 use super::types::{hash_expiry, hashes, sets, strings};
 use super::types::{zset_algebra, zset_ranges, zsets};
-use super::{clients, cluster, connection, expire, introspect, keys};
+use super::{clients, cluster, connection, expire, hotkeys, introspect, keys};
 use super::{databases, dump, export, parcel, purge};
 use super::{replicas, tracking, transactions, users};
 use super::{search, sentinel};

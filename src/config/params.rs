@@ -200,7 +200,7 @@ table! {
     AutoAofRewriteMinSize: with(&[OfMachine], row("Memory", ("auto-aof-rewrite-min-size", "SIZE"), (Kind::Size { min: 0, max: i64::MAX as u64 }, "67108864"), (Scope::Node, Access::RunTime),
         "A smaller AOF is not rewritten automatically")),
     NoevictPrefixes: with(&[Exempts, AddsUp], common(row("Memory", ("noevict-prefixes", "PREFIXES"), (Kind::Form(Exemptions::normalize_prefixes), ""), (Scope::Node, Access::RunTime),
-        "Never evict the keys that begin with one of these: \"bull: session:\"\nRepeat the flag, or separate up to 64 prefixes by spaces. It holds in all databases, and for the whole cluster. TTLs still apply. Exempt keys may take seven eighths of maxmemory; then writes that grow them get -OOM."))),
+        "Never evict the keys with these prefixes: \"bull: session:\"\nRepeat the flag, or separate up to 64 prefixes by spaces. It holds in all databases, and for the whole cluster. TTLs still apply. Exempt keys may take seven eighths of maxmemory; then writes that grow them get -OOM."))),
     NoevictDatabases: with(&[Exempts, AddsUp], common(row("Memory", ("noevict-databases", "NUMBERS"), (Kind::Form(Exemptions::normalize_databases), ""), (Scope::Node, Access::RunTime),
         "Never evict the keys of these databases: \"1 2\"\nAs --noevict-prefixes. For a connection that has selected such a database, INFO shows maxmemory_policy:noeviction."))),
     RedisVersion: row("Network", ("redis-version", "VERSION"), (Kind::Form(version), crate::resp::REDIS_VERSION), (Scope::Shared, Access::RunTime),

@@ -47,6 +47,8 @@ pub(crate) struct Receiver {
     pub(crate) forbids_eviction: bool,
     /// The keys that were evicted for those of moving slots.
     pub(crate) evicted: u64,
+    /// A swap of databases has made keys exempt after keys were evicted, so some exempt keys may be missing.
+    pub(crate) may_lack_exempt: bool,
 }
 
 /// Converts a time to the receiver's clock.
@@ -68,6 +70,7 @@ impl Receiver {
             insistence: None,
             used_at: None,
             forbids_eviction: false,
+            may_lack_exempt: false,
             evicted: 0,
         }
     }

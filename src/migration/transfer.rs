@@ -174,6 +174,7 @@ impl Transfer {
         self.pass_on_events(&mut target).await?;
         let mut journal = self.reader(&mut target).await?;
         self.walk(&mut journal, &mut target).await?;
+        target.check_ceiling(&self.store, &self.slots).await?;
         let mut pause = Duration::ZERO;
         loop {
             tokio::select! {

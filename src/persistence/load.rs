@@ -186,7 +186,7 @@ fn replay(
                     }
                     let refused =
                         replay.apply(&node.server, block).map_err(|_| anyhow!(damaged(offset)))?;
-                    ensure!(refused == 0, "{no_room}");
+                    ensure!(refused == 0 && !replay.may_lack_exempt(), "{no_room}");
                     progress(offset, end);
                 }
             }

@@ -49,10 +49,18 @@ pub(super) async fn submit(server: Arc<Server>) {
     for (name, value) in flags {
         let is_starting = || {
             let view = cluster.cluster_view();
-            view.table.is_parked() || !view.down.is_empty()
+            // Keys would be evicted for as long as a node is down.
+            view.table.is_parked() || !view.down.is_empty() && !exempts(&name)
         };
         let feature = if exempts(&name) { Feature::Exemptions } else { Feature::Metadata };
+        let mut is_silent = exempts(&name) && !value.is_empty();
         while !metadata.was_granted() || !metadata.supports(feature) || is_starting() {
+            if is_silent && metadata.supports(Feature::Metadata) && !metadata.supports(feature) {
+                tracing::warn!(
+                    "until `larder cluster upgrade`, --{name} holds only on servers with that flag"
+                );
+                is_silent = false;
+            }
             sleep(CHECK_INTERVAL).await;
         }
         if metadata.current().settings.get(&name).is_some_and(|stored| stored.value == value) {

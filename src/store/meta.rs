@@ -4,6 +4,23 @@ use super::classes::CELL_BYTES_MAX;
 use super::content::Content;
 use super::tags::TAGS;
 
+/// The lists that an entry can be in; its header says which.
+pub(super) mod list {
+    /// None: the policy never evicts it.
+    pub(in crate::store) const NONE: u8 = 0;
+    /// All entries that the policy may evict, or under S3-FIFO its main queue.
+    pub(in crate::store) const MAIN: [u8; 2] = [1, 2];
+    /// New entries, under S3-FIFO.
+    pub(in crate::store) const SMALL: u8 = 3;
+    /// Exempt entries. They are counted, but not linked: the header says `NONE`, and they have [`super::EXEMPT_MARK`].
+    pub(in crate::store) const EXEMPT: u8 = 4;
+    /// Number of lists.
+    pub(in crate::store) const COUNT: usize = 5;
+}
+
+/// What an exempt entry has in place of the link to a newer one. Its header has no spare bit.
+pub(super) const EXEMPT_MARK: u32 = u32::MAX;
+
 pub(super) const HEADER_BYTES: usize = 16;
 pub(super) const EXPIRY_BYTES: usize = 16;
 /// Bytes of the number of a value that is stored elsewhere.

@@ -7,6 +7,7 @@ mod big;
 mod curve;
 mod hot;
 mod prefix;
+pub(super) mod queues;
 
 pub use big::{BigKey, Size};
 pub(super) use curve::Found;
@@ -91,7 +92,7 @@ pub struct Usage {
     rearm: AtomicU32,
     /// When the biggest keys were confirmed last.
     confirmed_ms: AtomicU64,
-    pub(crate) queues: super::queues::Queues,
+    pub(crate) queues: queues::Queues,
 }
 
 #[derive(Default)]
@@ -129,7 +130,7 @@ impl Usage {
             seen: Mutex::default(),
             rearm: AtomicU32::new(0),
             confirmed_ms: AtomicU64::new(0),
-            queues: super::queues::Queues::new(),
+            queues: queues::Queues::new(),
         };
         usage.configure(Settings { sampled: 256, curve: true, separator: Separator::default() });
         usage

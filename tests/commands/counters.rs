@@ -155,3 +155,20 @@ fn client_list_shows_what_buffers_hold() {
         );
     }
 }
+
+/// `recorded.rs` has the replies of Redis to its options.
+#[test]
+fn increx_lets_no_more_through_than_its_bound() {
+    let server = crate::util::Server::up(&[]);
+    let admitted = || {
+        let mut conn = server.conn();
+        (0..100)
+            .map(|_| conn.cmd("INCREX hits UBOUND 250 EX 600 ENX").items()[1].int())
+            .sum::<i64>()
+    };
+    let total: i64 = std::thread::scope(|scope| {
+        [(); 4].map(|()| scope.spawn(admitted)).into_iter().map(|it| it.join().unwrap()).sum()
+    });
+    assert_eq!(total, 250);
+    assert!((1..=600).contains(&server.conn().cmd("TTL hits").int()));
+}

@@ -182,12 +182,11 @@ fn fields_expire_errors(cx: &mut Cx) {
     let too_late = "ERR invalid expire time in 'hexpire' command";
     cx.error("HEXPIRE {p}a 9223372036854775807 FIELDS 1 one", too_late);
     let missing = "ERR Mandatory argument FIELDS is missing or not at the right position";
-    cx.errors(
-        missing,
-        &["HEXPIRE {p}a 10 FOO 1 one", "HTTL {p}a FOO 1 one", "HPERSIST {p}a FOO 1 one"],
-    );
+    cx.errors(missing, &["HTTL {p}a FOO 1 one", "HPERSIST {p}a FOO 1 one"]);
     let count = "ERR The `numfields` parameter must match the number of arguments";
-    cx.errors(count, &["HEXPIRE {p}a 10 FIELDS 2 one", "HTTL {p}a FIELDS 1 one two"]);
+    cx.error("HTTL {p}a FIELDS 1 one two", count);
+    cx.error("HEXPIRE {p}a 10 FOO 1 one", "ERR unknown argument: FOO");
+    cx.error("HEXPIRE {p}a 10 FIELDS 2 one", "ERR wrong number of arguments");
     cx.error("HEXPIRE {p}a 10 FIELDS 0 one", "ERR Parameter `numFields` should be greater than 0");
     cx.error("HTTL {p}a FIELDS 0 one", "ERR Number of fields must be a positive integer");
     cx.ok("SET {p}s x");

@@ -55,6 +55,7 @@ fn it_ranks_the_keys_of_all_nodes() {
 fn a_recording_ends_after_its_duration() {
     let server = Server::lone(&[]);
     let conn = &mut server.conn();
+    assert!(conn.cmd("HOTKEYS HELP").items().len() >= 10);
     for (options, error) in [
         ("COUNT 5", "METRICS parameter is required"),
         ("METRICS 2 CPU", "does not match"),

@@ -59,6 +59,7 @@ fn they_stay_under_every_policy() {
     run(jobs, "SELECT 1");
     assert_eq!(setting(conn, "noevict-prefixes"), "job: session:");
     assert_eq!([policy(conn), policy(jobs)], ["allkeys-lru", "noeviction"]);
+    assert!(jobs.cmd("INFO").text().contains("\ncache_policy:allkeys-lru"));
     assert_eq!([write(conn, "job:", 0..200), write(jobs, "any", 0..200)], [200, 200]);
     for name in larder::store::Policy::NAMES.iter().filter(|name| **name != "noeviction") {
         run(conn, &format!("CONFIG SET maxmemory-policy {name}"));
@@ -151,7 +152,7 @@ fn one_server_refuses_their_growth_at_the_ceiling() {
     let (site, page) = (Site::new(), free_addr());
     let server = site.alone(&format!("--maxmemory 2mb --metrics {page} {RULES}"));
     refuses_growth_at_the_ceiling(&mut server.conn(), 2);
-    let text = site.run(&format!("stats {}", server.addr)).ok().replace('\n', " ");
+    let text = site.run(&format!("stats {}", server.addr)).out.replace('\n', " ");
     assert!(
         text.contains("keys are exempt from eviction") && text.contains("raise `maxmemory`"),
         "{text}"
@@ -199,18 +200,21 @@ fn a_lower_limit_and_a_restart_evict_only_the_cache() {
 #[test]
 fn an_index_of_exempt_keys_counts_towards_their_ceiling() {
     let site = Site::new();
-    let server = site.alone(&format!("--maxmemory 3mb {RULES}"));
+    let server = site.alone(&format!("--maxmemory 8mb {RULES}"));
     let conn = &mut server.conn();
     let lines =
-        Vec::from_iter((0..12_000).map(|it| format!("HSET job:{it} state s{it} tries {it}")));
+        Vec::from_iter((0..30_000).map(|it| format!("HSET job:{it} state s{it} tries {it}")));
     conn.send_all(&lines);
     lines.iter().for_each(|_| assert_eq!(conn.read().int(), 2));
-    overwrite(conn, 4);
+    overwrite(conn, 8);
     run(conn, "FT.CREATE jobs PREFIX 1 job: SCHEMA state TAG tries NUMERIC");
-    wait_for("the refusal", || conn.cmd("FT.SEARCH jobs *").text().contains("raise maxmemory"));
+    wait_for("the ceiling", || stats(conn)["fullest"].as_f64() >= Some(1.0));
+    wait_for("the pause", || {
+        format!("{:?}", conn.cmd("FT.INFO jobs")).contains("waits for memory")
+    });
     overwrite(conn, 2);
-    assert_kept(conn, "job:", 12_000);
-    assert!(info(conn, "used_memory") <= 3 << 20);
+    assert_kept(conn, "job:", 30_000);
+    assert!(info(conn, "used_memory") <= 8 << 20 && conn.cmd("DBSIZE").int() > 30_000);
     run(conn, "FT.DROPINDEX jobs");
     wait_for("room", || conn.cmd("HSET job:new state s") == Value::Int(1));
 }
@@ -221,7 +225,7 @@ fn an_import_fails_if_they_do_not_fit() {
     let source = Server::lone(&[]);
     assert_eq!(write(&mut source.conn(), "job:", 0..950), 950);
     let target = site.alone(&format!("--maxmemory 2mb {RULES}"));
-    let import = format!("import {} {}", source.addr, target.addr);
+    let import = format!("import --scan redis://{} {}", source.addr, target.addr);
     let refused = site.run(&import);
     assert!(refused.code == Some(1) && refused.err.contains("raise maxmemory"), "{refused:?}");
     let conn = &mut target.conn();
@@ -297,22 +301,61 @@ fn three_servers_keep_them_through_a_failover_a_leave_and_a_join() {
 }
 
 #[test]
-fn three_servers_give_no_slots_to_one_without_room_for_them() {
+fn three_servers_keep_a_slot_that_fits_nowhere_until_there_is_room() {
     let site = Site::new();
-    let flags = format!("--maxmemory 4mb --replicas 0 {RULES}");
-    let servers = site.three(&flags);
+    let servers = site.three(&format!("--maxmemory 4mb --replicas 0 {RULES}"));
     let conn = &mut servers[0].conn();
-    // One slot has nearly all that a server can keep. The others have room for their shares, but none for that slot.
-    assert_eq!([write(conn, "job:", 0..1200), write(conn, "job:{hot}", 0..1200)], [1200, 1200]);
-    overwrite(conn, 12);
+    // The two others have room for the slot together, but neither has alone.
+    assert_eq!([write(conn, "job:{hot}", 0..1500), write(conn, "job:", 0..600)], [1500, 600]);
     let holds_it = |number: &usize| info(&mut site.node(*number, 0), "exempt_bytes") > 3 << 20;
     let holder = (1..=3).find(holds_it).unwrap();
-    run(&mut site.node(holder % 3 + 1, 0), "CONFIG SET maxmemory 3mb");
-    run(&mut site.node((holder + 1) % 3 + 1, 0), "CONFIG SET maxmemory 3mb");
-    let conn = &mut servers[holder % 3].conn();
-    let refused = site.run(&format!("cluster leave @{holder} {}", site.addr(holder % 3 + 1)));
-    assert_eq!(refused.code, Some(1), "{refused:?}");
-    overwrite(conn, 12);
-    assert_kept(conn, "job:", 1200);
-    assert_kept(conn, "job:{hot}", 1200);
+    let (other, third) = (holder % 3 + 1, (holder + 1) % 3 + 1);
+    for number in [other, third] {
+        run(&mut site.node(number, 0), "CONFIG SET maxmemory 2800kb");
+    }
+    let conn = &mut servers[other - 1].conn();
+    let leave = format!("cluster leave @{holder} {}", site.addr(other));
+    let waiting = site.run(&leave);
+    assert!(waiting.code == Some(1) && waiting.err.contains("raise maxmemory"), "{waiting:?}");
+    assert_kept(conn, "job:{hot}", 1500);
+    run(conn, "CONFIG SET maxmemory 6mb");
+    let has_it = |&number: &usize| info(&mut site.node(number, 0), "exempt_bytes") > 3 << 20;
+    wait_for("the slot", || [other, third].iter().any(has_it));
+    assert_kept(conn, "job:{hot}", 1500);
+    assert_kept(conn, "job:", 600);
+}
+
+#[test]
+fn three_servers_obey_a_new_flag_while_they_load_their_files() {
+    let site = Site::new();
+    let servers = site.three("--maxmemory 8mb --appendonly yes --noevict-prefixes job:");
+    let conn = &mut servers[0].conn();
+    wait_for("the rule", || !conn.cmd("LARDER SETTINGS").items().is_empty());
+    assert_eq!(write(conn, "session:", 0..600), 600);
+    overwrite(conn, 15);
+    servers.into_iter().for_each(|mut server| server.kill());
+    let servers = site.three(&format!("--maxmemory 3mb --appendonly yes {RULES}"));
+    let conn = &mut servers[0].conn();
+    overwrite(conn, 10);
+    assert_kept(conn, "session:", 600);
+}
+
+#[test]
+fn a_lower_limit_evicts_no_keys_that_a_swap_in_the_log_exempts() {
+    let site = Site::new();
+    let flags = "--dir d --appendonly yes --noevict-databases 1";
+    let mut server = site.alone(&format!("{flags} --maxmemory 8mb --appendfsync always"));
+    let conn = &mut server.conn();
+    run(conn, "SELECT 2");
+    assert_eq!(write(conn, "job", 0..300), 300);
+    run(conn, "SELECT 0");
+    overwrite(conn, 5);
+    run(conn, "SWAPDB 1 2");
+    server.kill();
+    let refused = site.run(&format!("server --bind @1 --port {PORT} {flags} --maxmemory 2mb"));
+    assert!(refused.code == Some(1) && refused.err.contains("needs a --maxmemory"), "{refused:?}");
+    let server = site.alone(&format!("{flags} --maxmemory 8mb"));
+    let conn = &mut server.conn();
+    run(conn, "SELECT 1");
+    assert_kept(conn, "job", 300);
 }

@@ -15,6 +15,7 @@ use crate::state::{AtStop, Role};
 use crate::stats::process;
 use crate::stats::unix_us;
 use crate::store::Access;
+use crate::store::Exemptions;
 
 pub(crate) fn dbsize(
     cx: &mut Context<'_, '_>,
@@ -67,6 +68,20 @@ pub(crate) fn flushdb(
     at_once(flushdb_walk, cx, args, reply)
 }
 
+/// Returns whether the client has selected a database whose keys are never evicted.
+fn has_exempt_database(cx: &Context<'_, '_>) -> bool {
+    let (server, primaries) = (cx.server, cx.server.own_primaries());
+    let rules = match server.store.iter().chain(primaries.iter().flat_map(|it| &it.store)).next() {
+        Some(store) => store.budget.exemptions(),
+        None => {
+            let metadata = server.metadata.current();
+            let stored = metadata.settings.get(Setting::NoevictDatabases.param().name);
+            stored.and_then(|it| Exemptions::new("", &it.value)).map(Into::into)
+        }
+    };
+    rules.is_some_and(|rules| rules.has_database(cx.session.db()))
+}
+
 pub(crate) fn info(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -85,8 +100,7 @@ pub(crate) fn info(
     let coordinator = cx.server.own_coordinator().filter(|_| is_for_client);
     let server = coordinator.unwrap_or(cx.server);
     let text = info::render_with(server, cx.server, cx.keyspace, &sections);
-    let exemptions = cx.server.store.as_ref().and_then(|store| store.budget.exemptions());
-    let is_exempt = exemptions.is_some_and(|it| it.has_database(cx.session.db()));
+    let is_exempt = has_exempt_database(cx);
     let text = if is_exempt { info::without_eviction(&text) } else { text };
     let text = match (is_restricted && is_of_nodes, cx.server.role) {
         (false, _) => text,

@@ -325,7 +325,11 @@ impl Replica {
             if is_kept || setting == last.settings.get(param.name) {
                 continue;
             }
+            // The stored rule of an earlier flag must not cancel this node's newer flag while files load.
+            let is_of_flag = |it: &&StoredSetting| it.version == 0 && param.has(Trait::Exempts);
+            let both = setting.filter(is_of_flag).map(|it| format!("{} {own}", it.value));
             let (name, value) = (param.name, setting.map_or(own, |setting| &setting.value));
+            let value = both.as_ref().unwrap_or(value);
             let before = config.get(param);
             match adopt_setting(&self.server, param, value) {
                 Ok(()) if config.get(param) == before => {}

@@ -106,7 +106,7 @@ impl Driver {
         };
         if self.life.is_handing_over() {
             let suspended = table.suspended_slots(&self.down);
-            self.copier.check_room(facts.now_ms, facts.has_lease(&self.lease));
+            self.copier.check_room(facts.now_ms, facts.has_lease(&self.lease), facts.is_ending);
             facts.migration = Migration {
                 progress_ms: self.copier.progress_ms(facts.now_ms, table, &suspended),
                 has_moves: self.copier.has_moves(),

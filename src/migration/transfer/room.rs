@@ -105,6 +105,13 @@ impl Room {
     }
 }
 
+/// Returns whether the exempt keys of a node take half of the memory above their ceiling. Less may be due to estimates.
+pub(super) fn is_far_over_ceiling(info: &str) -> bool {
+    let [bytes, ceiling, limit] =
+        ["exempt_bytes", "exempt_ceiling", "maxmemory"].map(|name| number(info, name).unwrap_or(0));
+    bytes > ceiling.midpoint(limit)
+}
+
 fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }

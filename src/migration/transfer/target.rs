@@ -1,6 +1,6 @@
 //! The connection on which a node copies keys to the next owner of their slots.
 
-use super::room::{Refused, Room, bytes_of};
+use super::room::{Refused, Room, bytes_of, is_far_over_ceiling};
 use crate::cluster::{Epoch, NodeId, SlotSet};
 use crate::config::Setting;
 use crate::coordinator::{Member, connect_member};
@@ -334,6 +334,20 @@ impl Target {
         self.keeps_keys = true;
         if self.must_fit.load(Relaxed) && bytes_of(store, slots, room).await > room.free {
             bail!(NoRoom);
+        }
+        Ok(())
+    }
+
+    /// Fails if copies of exempt keys have taken the next owner far beyond their ceiling. Several nodes may have counted on
+    /// the same room. With all its memory taken by such keys, the next owner would refuse the last changes, and lose keys.
+    pub(crate) async fn check_ceiling(&mut self, store: &Store, slots: &SlotSet) -> Result<()> {
+        if store.budget.exempt() == 0 || !self.must_fit.load(Relaxed) {
+            return Ok(());
+        }
+        let info = self.ask(&["INFO", "memory"], REPLY_MAX).await?;
+        let room = Room::of(&info, store).and_then(|room| room.for_exempt(&info));
+        if let Some(room) = room.filter(|_| is_far_over_ceiling(&info)) {
+            ensure!(bytes_of(store, slots, room).await == 0, NoRoom);
         }
         Ok(())
     }

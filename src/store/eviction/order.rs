@@ -2,23 +2,8 @@
 
 use crate::store::arena::NONE;
 use crate::store::entry::Entries;
-
-/// The lists that an entry can be in; its header says which.
-pub(in crate::store) mod list {
-    /// None: the policy never evicts it.
-    pub(in crate::store) const NONE: u8 = 0;
-    /// All entries that the policy may evict, or under S3-FIFO its main queue.
-    pub(in crate::store) const MAIN: [u8; 2] = [1, 2];
-    /// New entries, under S3-FIFO.
-    pub(in crate::store) const SMALL: u8 = 3;
-    /// Exempt entries. They are counted, but not linked: the header says `NONE`, and they have [`super::EXEMPT_MARK`].
-    pub(in crate::store) const EXEMPT: u8 = 4;
-    /// Number of lists.
-    pub(in crate::store) const COUNT: usize = 5;
-}
-
-/// What an exempt entry has in place of the link to a newer one. Its header has no spare bit.
-pub(in crate::store) const EXEMPT_MARK: u32 = u32::MAX;
+use crate::store::meta::EXEMPT_MARK;
+pub(in crate::store) use crate::store::meta::list;
 
 /// The ends of a list.
 #[derive(Clone, Copy, Default)]

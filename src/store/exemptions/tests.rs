@@ -1,3 +1,5 @@
+//! The rules for exempt keys, and a store that follows them.
+
 use super::*;
 use crate::store::{Error, Expiry, Policy, SHARDS, Store};
 use proptest::prelude::*;

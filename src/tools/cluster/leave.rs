@@ -11,6 +11,7 @@ use crate::client::human;
 use crate::client::progress::Progress;
 use crate::cluster::{Description, MemberState, NodeId, Warning};
 use crate::logging::print_line;
+use crate::migration::transfer::target::NO_ROOM;
 use crate::report::Standbys;
 use anyhow::{Result, bail, ensure};
 use std::collections::BTreeSet;
@@ -23,6 +24,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const GONE: Duration = Duration::from_secs(1);
 /// A heartbeat that arrives this long after the request must say that the node is leaving.
 const DELIVERED: Duration = Duration::from_secs(3);
+
+/// A node that finds no room for this long is waiting with exempt keys. Any other would have given its keys up.
+const NO_ROOM_MAX: Duration = Duration::from_secs(15);
 
 /// Maximum time for the authority to give up a node that is down.
 const ABANDONED: Duration = Duration::from_secs(15);
@@ -234,7 +238,7 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
     let mut departure = Departure::default();
     let (mut lost_before, mut was_leaving, mut gone_since) = (None, false, None);
     let (asked, mut printed) = (Instant::now(), BTreeSet::new());
-    let mut heir = None;
+    let (mut heir, mut seen_leaving) = (None, asked);
     loop {
         // A new connection could reach the next process at this address.
         if is_asked && !connection.still_open() {
@@ -312,9 +316,16 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         }
         // A leaving node has its own limits, and one slot may take any time.
         let is_leaving = is_draining || state == Some(MemberState::Leaving);
+        let lacks_room = member.and_then(failure).is_some_and(|it| it.ends_with(NO_ROOM));
+        if is_leaving && lacks_room && changed.elapsed() >= NO_ROOM_MAX {
+            bail!(
+                "no other node has room for the remaining keys, so the node keeps them for now: raise maxmemory or add a \
+                 node, and it leaves by itself"
+            );
+        }
         if is_leaving {
-            changed = Instant::now();
-        } else if is_stuck(changed.elapsed(), percent) {
+            seen_leaving = Instant::now();
+        } else if is_stuck(changed.max(seen_leaving).elapsed(), percent) {
             bail!("the node has not left yet; `larder cluster status` shows what it waits for");
         }
         std::thread::sleep(CHECK_INTERVAL);

@@ -145,12 +145,15 @@ pub(super) fn put_reclaimed(reply: &mut Reply<'_>, entries: &[Reclaimed<'_>]) {
     }
 }
 
-/// Returns whether a blocked XREADGROUP with CLAIM may find an idle entry now. Its keys must be locked.
+/// Returns whether a blocked XREADGROUP with CLAIM may take an idle entry now. Its keys must be locked.
 pub(crate) fn may_claim(cx: &mut Context<'_, '_>, request: &BlockingRequest) -> bool {
     let (args, now) = (request.args(), cx.unix_ms());
     let Some((name, min_idle)) = super::group_name(args).zip(super::claimed_after(args)) else {
         return false;
     };
+    if cx.keyspace.store().is_some_and(|store| store.budget.is_paused(cx.now())) {
+        return false;
+    }
     request.numbers().any(|number| {
         let stream = cx.keyspace.find::<Stream>(request.key(number)).ok().flatten();
         let group = stream.and_then(|stream| stream.group(name));

@@ -173,7 +173,9 @@ fn own_sections(own: &str, nodes: &[(&String, Fields)]) -> String {
             {
                 "err".to_owned()
             }
-            "maxmemory_policy" => common(nodes, name),
+            // The client's database is exempt if this server has put the nodes' policy under another name.
+            "maxmemory_policy" if !own.contains("\ncache_policy:") => common(nodes, name),
+            "cache_policy" => common(nodes, "maxmemory_policy"),
             // Its own clients plus those of the nodes, which include this server.
             "mem_clients_normal" | "evicted_clients" => {
                 let own: u64 = value.trim().parse().unwrap_or(0);

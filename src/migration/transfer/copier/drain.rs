@@ -63,8 +63,9 @@ impl Copier {
         self.progress_ms
     }
 
-    /// Gives up the search for room if only slots remain that every node has refused twice.
-    pub(crate) fn check_room(&mut self, now_ms: u64, has_lease: bool) {
+    /// Gives up the search for room if only slots remain that every node has refused twice. A node with exempt keys
+    /// goes on asking instead, unless its process `is_ending`: the operator can still make room.
+    pub(crate) fn check_room(&mut self, now_ms: u64, has_lease: bool, is_ending: bool) {
         let (mut all, mut stuck) = (SlotSet::default(), SlotSet::default());
         for Destination { slots, refused, .. } in self.destinations.values() {
             all.add(slots);
@@ -78,6 +79,10 @@ impl Copier {
             return;
         }
         drain.is_out_of_room = drain.retried_at.replace(drain.moved) == Some(drain.moved);
+        if !is_ending && self.forced_ms.is_none() && self.node.store.budget.exempt() > 0 {
+            // Without progress, the time for the handover would run out, and the keys would be abandoned.
+            (drain.is_out_of_room, self.progress_ms) = (false, now_ms);
+        }
         if !drain.is_out_of_room {
             // The room may have been taken by abandoned copies, or kept for a slot that went elsewhere.
             self.forget_refusals();

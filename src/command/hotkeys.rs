@@ -1,8 +1,8 @@
 //! HOTKEYS: records which keys cost the most. A coordinator sends it to all nodes, and merges their reports.
 
-use crate::command::index::Found;
-use crate::command::options::{int, upper};
-use crate::command::row::Context;
+use super::index::Found;
+use super::options::{int, upper};
+use super::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Group;
 use crate::state::hotkeys::{Cost, Plan, Recording};
@@ -16,7 +16,7 @@ pub(crate) const COUNT_FIELD: &str = "count";
 
 /// Runs the handler of a command while a recording is active.
 #[cold]
-pub(in crate::command) fn run_measured(
+pub(super) fn run_measured(
     cx: &mut Context<'_, '_>,
     found: Found,
     args: Args<'_>,

@@ -1,7 +1,7 @@
 //! Notices the eviction of a queue: a list, sorted set or stream on which a client has waited. Its jobs are lost, and
 //! nothing else would tell the operator that they need a rule (`store/exemptions.rs`).
 
-use super::usage::Key;
+use super::Key;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 
@@ -29,11 +29,11 @@ impl Queues {
         Queues { awaited, evicted: Mutex::default() }
     }
 
-    pub(super) fn note_wait(&self, key: Key<'_>) {
+    pub(in crate::store) fn note_wait(&self, key: Key<'_>) {
         self.place_of(key).store(key.id(), Relaxed);
     }
 
-    pub(super) fn note_eviction(&self, key: Key<'_>, now: u64) {
+    pub(in crate::store) fn note_eviction(&self, key: Key<'_>, now: u64) {
         if self.place_of(key).load(Relaxed) == key.id() {
             let mut evicted = self.evicted.lock().unwrap_or_else(PoisonError::into_inner);
             let (count, name) = (evicted.count + 1, key.name.to_vec());
