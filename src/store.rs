@@ -81,7 +81,7 @@ pub(crate) use partition::{DATABASES_MAX, DbSet, databases};
 use shard::Common;
 pub use shard::{DbStats, PrefetchStage, Shard, ShardStats};
 pub use sweep::{ScanCursor, Sweep};
-pub(crate) use usage::queues::EvictedQueues;
+pub(crate) use usage::queues::EvictedQueue;
 pub use value::{Form, Str, Value};
 pub(crate) use value::{ValueRef, ValueType};
 pub use waits::{Busy, Waits, name_worker};

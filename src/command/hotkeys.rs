@@ -4,7 +4,6 @@ use super::index::Found;
 use super::options::{int, upper};
 use super::row::Context;
 use crate::resp::{Args, Error, Reply};
-use crate::spec::Group;
 use crate::state::hotkeys::{Cost, Plan, Recording};
 use crate::stats::Timestamp;
 use crate::store::usage::{HotKeys, Key};
@@ -22,9 +21,9 @@ pub(super) fn run_measured(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    // As in Redis, a script counts as one command, and a transaction as its commands.
+    // As in Redis, a script counts as one command. Most commands without keys come from other members, not from clients.
     let counts =
-        !cx.session.in_script && !cx.session.is_import() && found.row.group != Group::Transactions;
+        !cx.session.in_script && !cx.session.is_import() && found.row.keys.first(args).is_some();
     let (started, before) = (Timestamp::now(), reply.out.len());
     let result = (found.row.run.handler)(cx, args, reply);
     if counts && let Some(store) = &cx.server.store {

@@ -58,6 +58,16 @@ impl Param {
     pub(crate) fn has(&self, wanted: Trait) -> bool {
         ROWS.get(self.index).is_some_and(|row| row.traits.contains(&wanted))
     }
+
+    /// Returns the value that results from a flag if the cluster has `stored` that of an earlier flag. Rules for exempt keys
+    /// add up, so that one server with an outdated file cannot expose keys to eviction.
+    pub(crate) fn with_flag(&self, stored: &str, flag: &str) -> Result<String, String> {
+        if self.has(Trait::Exempts) {
+            self.normalize(&format!("{stored} {flag}"))
+        } else {
+            Ok(flag.to_owned())
+        }
+    }
 }
 
 impl Setting {

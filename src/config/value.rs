@@ -212,7 +212,7 @@ pub(super) fn version(text: &str) -> Result<String, String> {
     let numbers: Option<Vec<u8>> = text.split('.').map(|part| part.parse().ok()).collect();
     match numbers.as_deref() {
         Some([major, minor, patch]) => Ok(format!("{major}.{minor}.{patch}")),
-        _ => Err("expected three numbers, such as 8.2.0".to_owned()),
+        _ => Err("expected three numbers below 256, such as 8.2.0".to_owned()),
     }
 }
 

@@ -186,7 +186,9 @@ fn replay(
                     }
                     let refused =
                         replay.apply(&node.server, block).map_err(|_| anyhow!(damaged(offset)))?;
-                    ensure!(refused == 0 && !replay.may_lack_exempt(), "{no_room}");
+                    let has_rules = node.store.budget.has_exemptions();
+                    let why = if has_rules { ", since exempt keys are never evicted" } else { "" };
+                    ensure!(refused == 0 && !replay.may_lack_exempt(), "{no_room}{why}");
                     progress(offset, end);
                 }
             }

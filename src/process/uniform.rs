@@ -63,7 +63,11 @@ pub(super) async fn submit(server: Arc<Server>) {
             }
             sleep(CHECK_INTERVAL).await;
         }
-        if metadata.current().settings.get(&name).is_some_and(|stored| stored.value == value) {
+        let is_included = |stored: &str| {
+            find(name.as_bytes())
+                .is_some_and(|it| it.with_flag(stored, &value).is_ok_and(|new| new == stored))
+        };
+        if metadata.current().settings.get(&name).is_some_and(|stored| is_included(&stored.value)) {
             continue;
         }
         for attempt in 1..=ATTEMPTS_MAX {

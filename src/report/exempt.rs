@@ -1,6 +1,5 @@
 //! The keys that are never evicted, and the queues that should be among them.
 
-use crate::config::format_size;
 use serde::{Deserialize, Serialize};
 
 /// From this share of their ceiling on, exempt keys are reported as a problem. The alert rule has the same number.
@@ -21,7 +20,7 @@ pub(crate) struct Exempt {
     pub(crate) fullest: f64,
     /// The number of evicted lists, sorted sets and streams on which clients had waited.
     pub(crate) evicted_queues: u64,
-    /// What to do about that; empty if no queue was evicted lately, or the last one is exempt by now.
+    /// What to do about that; empty if no queue was evicted lately, or all of those are exempt by now.
     pub(crate) advice: String,
 }
 
@@ -49,16 +48,20 @@ impl Exempt {
         self.fullest >= NEARLY_FULL
     }
 
+    /// Returns the warning for a node whose exempt keys take this share of their ceiling, if one is due.
+    pub(crate) fn near_ceiling(share: f64) -> Option<String> {
+        (share >= NEARLY_FULL).then(|| {
+            format!(
+                "the exempt keys of a server are at {:.0} % of their ceiling, beyond which their writes get -OOM: raise \
+                 `maxmemory`, add a server, or delete finished jobs",
+                100.0 * share
+            )
+        })
+    }
+
     /// Returns what is wrong and, after a colon, what to do.
     pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
-        let nearly_full = self.is_nearly_full().then(|| {
-            format!(
-                "exempt keys take {} and are at {:.0} % of their ceiling on a server, beyond which their writes are \
-                 refused: raise `maxmemory`, add a server, or delete finished jobs",
-                format_size(self.bytes),
-                100.0 * self.fullest
-            )
-        });
+        let nearly_full = Self::near_ceiling(self.fullest);
         nearly_full.into_iter().chain(Some(self.advice.clone()).filter(|it| !it.is_empty()))
     }
 }

@@ -8,6 +8,7 @@ use super::timers::{interval, sleep};
 use super::{Client, Server};
 use crate::config::Setting;
 use crate::inspect::exempt;
+use crate::report::Exempt;
 use crate::stats::{Event, SAMPLE_MS, process};
 use crate::store::Store;
 use std::sync::Arc;
@@ -126,7 +127,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
     let (store, mut defragmenter) = (&node.store, Defragmenter::new());
     let (mut used, mut is_sampled) = (0, Instant::now());
     let mut idle = interval(Duration::from_millis(IDLE_TICK_MS));
-    let mut queue_warning = QueueWarning::default();
+    let mut queue_warning = ExemptWarnings::default();
     loop {
         let now = server.now_us() / 1000;
         let (limit, is_full) = (store.budget.limit(), store.budget.is_nearly_full());
@@ -168,19 +169,31 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
     }
 }
 
-/// Logs that queues are evicted, at most once a minute.
+/// Logs that queues are evicted, or that exempt keys are near their ceiling, each at most once a minute.
 #[derive(Default)]
-struct QueueWarning {
-    reported: u64,
-    next_ms: u64,
+struct ExemptWarnings {
+    reported_queues: u64,
+    queues_due_ms: u64,
+    ceiling_due_ms: u64,
 }
 
-impl QueueWarning {
+impl ExemptWarnings {
+    const PAUSE_MS: u64 = 60_000;
+
     fn check(&mut self, store: &Store, now: u64) {
-        let evicted = store.usage.queues.evicted();
-        if evicted.count > self.reported && now >= self.next_ms {
-            tracing::warn!(queues = evicted.count - self.reported, "{}", exempt::advice(&evicted));
-            *self = QueueWarning { reported: evicted.count, next_ms: now + 60_000 };
+        let count = store.usage.queues.evicted_count();
+        if count > self.reported_queues && now >= self.queues_due_ms {
+            let (queues, advice) = (count - self.reported_queues, exempt::advice(store, now));
+            if !advice.is_empty() {
+                tracing::warn!(queues, "{advice}");
+            }
+            (self.reported_queues, self.queues_due_ms) = (count, now + Self::PAUSE_MS);
+        }
+        if now >= self.ceiling_due_ms
+            && let Some(warning) = Exempt::near_ceiling(exempt::share_of_ceiling(store))
+        {
+            tracing::warn!("{warning}");
+            self.ceiling_due_ms = now + Self::PAUSE_MS;
         }
     }
 }

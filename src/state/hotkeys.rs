@@ -48,7 +48,7 @@ pub(crate) struct Recording {
     before: Span,
     /// The whole span, once the recording has ended.
     ended: Option<Span>,
-    /// The cost of all commands, also of those outside the sample.
+    /// The cost of all commands with keys, also of those outside the sample.
     pub(crate) total: Cost,
     pub(crate) by_ns: HotKeys,
     pub(crate) by_bytes: HotKeys,

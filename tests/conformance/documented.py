@@ -152,9 +152,10 @@ def without_absent(reply):
 
 def is_undefined(words):
     """Returns whether Redis's manual leaves the result open: the order of equal weights, and ranges of names among
-    different scores."""
+    different scores. Redis also ignores CLAIM for all streams that follow one whose history is read."""
     by_name = b"BYLEX" in words or b"LEX" in words[0]
-    return b"BY" in words or by_name and any(word.startswith(b"zset") for word in words)
+    is_mixed = b"CLAIM" in words and b">" in words[-1:] and words[-2] not in (b">", *KEYS["generic"], b"none")
+    return is_mixed or b"BY" in words or by_name and any(word.startswith(b"zset") for word in words)
 
 
 def comparable(name, words, reply, keys):

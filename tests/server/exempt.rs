@@ -157,6 +157,7 @@ fn one_server_refuses_their_growth_at_the_ceiling() {
         text.contains("keys are exempt from eviction") && text.contains("raise `maxmemory`"),
         "{text}"
     );
+    server.wait_logged(&["WARN", "of their ceiling"]);
     let metrics = http::get(&page, "/metrics/server").body;
     let ceiling =
         |line: &str| line.starts_with("larder_exempt_ceiling_bytes") && line.contains(" 1835008");
@@ -252,6 +253,15 @@ fn an_evicted_queue_is_reported_with_its_rule() {
     server.wait_logged(&[advice]);
     run(conn, "CONFIG SET noevict-prefixes mail:");
     assert_eq!((&stats(conn)["advice"], &stats(conn)["evicted_queues"]), (&"".into(), &1.into()));
+
+    // A rule for the last queue must not hide that another one still lacks a rule.
+    for queue in ["a:wait", "b:wait"] {
+        conn.cmd(&format!("BLPOP {queue} 0.01"));
+        run(conn, &format!("RPUSH {queue} job"));
+        overwrite(conn, 3);
+    }
+    run(conn, "CONFIG SET noevict-prefixes 'mail: b:'");
+    assert!(stats(conn)["advice"].as_str().unwrap().starts_with("the queue `a:wait` was"));
 }
 
 #[test]
@@ -358,4 +368,20 @@ fn a_lower_limit_evicts_no_keys_that_a_swap_in_the_log_exempts() {
     let conn = &mut server.conn();
     run(conn, "SELECT 1");
     assert_kept(conn, "job", 300);
+}
+
+#[test]
+fn three_servers_keep_a_rule_that_the_flag_of_one_lacks() {
+    let site = Site::new();
+    let [first, _second, third] = site.three(&format!("--maxmemory 4mb {RULES}"));
+    stop(third);
+    let _third = site.machine(3, "--maxmemory 4mb --noevict-prefixes late:").ready();
+    site.wait_even(&[1, 2, 3]);
+    let conn = &mut first.conn();
+    wait_for("the sum", || setting(conn, "noevict-prefixes") == "job: late: session:");
+    assert_eq!(write(conn, "session:", 0..300), 300);
+    overwrite(conn, 20);
+    assert_kept(conn, "session:", 300);
+    run(conn, "CONFIG SET noevict-prefixes job:");
+    wait_for("the shorter rule", || setting(conn, "noevict-prefixes") == "job:");
 }

@@ -313,6 +313,7 @@ pub(crate) fn hgetdel(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let now = cx.now();
+    cx.keyspace.find::<Hash>(key(args))?;
     let removed = take(cx, args, reply, fields(args)?, |hash, field| hash.remove(field, now))?;
     notify(cx, args, "hdel", removed);
     Ok(())

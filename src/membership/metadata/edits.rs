@@ -74,7 +74,10 @@ pub(crate) fn edited(
                 "ERR CONFIG SET has stored another value, until LARDER UNSET {name}"
             ));
         }
-        Edit::Flag(name, value) => {
+        Edit::Flag(name, mut value) => {
+            if let Some((param, stored)) = find(name.as_bytes()).zip(current.settings.get(&name)) {
+                value = param.with_flag(&stored.value, &value).map_err(|it| format!("ERR {it}"))?;
+            }
             next.settings.insert(name, StoredSetting { value, version: 0 });
         }
         Edit::CreateIndex(index) => {

@@ -327,7 +327,8 @@ impl Replica {
             }
             // The stored rule of an earlier flag must not cancel this node's newer flag while files load.
             let is_of_flag = |it: &&StoredSetting| it.version == 0 && param.has(Trait::Exempts);
-            let both = setting.filter(is_of_flag).map(|it| format!("{} {own}", it.value));
+            let both =
+                setting.filter(is_of_flag).and_then(|it| param.with_flag(&it.value, own).ok());
             let (name, value) = (param.name, setting.map_or(own, |setting| &setting.value));
             let value = both.as_ref().unwrap_or(value);
             let before = config.get(param);

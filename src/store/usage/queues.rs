@@ -8,14 +8,22 @@ use std::sync::{Mutex, PoisonError};
 /// So many keys are remembered. A later wait may displace a key, but workers wait again and again.
 const REMEMBERED: usize = 1024;
 
+/// So many evicted queues are named.
+const NAMED: usize = 16;
+
+#[derive(Clone)]
+pub(crate) struct EvictedQueue {
+    pub(crate) db: u8,
+    pub(crate) name: Vec<u8>,
+    pub(crate) at_ms: u64,
+}
+
 /// The queues that were evicted.
 #[derive(Clone, Default)]
 pub(crate) struct EvictedQueues {
     pub(crate) count: u64,
-    /// The database and name of the last one, and when it was evicted.
-    pub(crate) db: u8,
-    pub(crate) name: Vec<u8>,
-    pub(crate) at_ms: u64,
+    /// The latest ones, each once, the newest first.
+    pub(crate) latest: Vec<EvictedQueue>,
 }
 
 pub(crate) struct Queues {
@@ -36,9 +44,17 @@ impl Queues {
     pub(in crate::store) fn note_eviction(&self, key: Key<'_>, now: u64) {
         if self.place_of(key).load(Relaxed) == key.id() {
             let mut evicted = self.evicted.lock().unwrap_or_else(PoisonError::into_inner);
-            let (count, name) = (evicted.count + 1, key.name.to_vec());
-            *evicted = EvictedQueues { count, db: key.db, name, at_ms: now };
+            evicted.count += 1;
+            evicted.latest.retain(|it| it.db != key.db || it.name != key.name);
+            evicted.latest.truncate(NAMED - 1);
+            evicted
+                .latest
+                .insert(0, EvictedQueue { db: key.db, name: key.name.to_vec(), at_ms: now });
         }
+    }
+
+    pub(crate) fn evicted_count(&self) -> u64 {
+        self.evicted.lock().unwrap_or_else(PoisonError::into_inner).count
     }
 
     pub(crate) fn evicted(&self) -> EvictedQueues {
