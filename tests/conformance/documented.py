@@ -155,7 +155,7 @@ def is_undefined(words):
     different scores. Redis also ignores CLAIM for all streams that follow one whose history is read."""
     by_name = b"BYLEX" in words or b"LEX" in words[0]
     is_mixed = b"CLAIM" in words and b">" in words[-1:] and words[-2] not in (b">", *KEYS["generic"], b"none")
-    return is_mixed or b"BY" in words or by_name and any(word.startswith(b"zset") for word in words)
+    return is_mixed or b"BY" in words or by_name and any(word.startswith((b"zset", b"geo")) for word in words)
 
 
 def comparable(name, words, reply, keys):
