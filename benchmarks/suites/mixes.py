@@ -7,6 +7,7 @@ loads:  mix get set large skewed del mget script multi"""
 
 import contextlib
 import hashlib
+import shlex
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -111,7 +112,7 @@ def larders(job: Job, shape: str, under: Sequence[str] = (), flags: Sequence[obj
                 # callgrind runs one thread at a time, and makes any load look like one that needs more workers.
                 fleet.workers = 1
             if "=" in variant:
-                before = ["env", *variant.split(), *under]
+                before = ["env", *shlex.split(variant), *under]
             elif variant:
                 fleet.larder = Path(variant).resolve()
             if shape == "three":
