@@ -41,7 +41,7 @@ pub(super) fn params(scopes: &[Scope]) -> Vec<Arg> {
         }
         args.push(
             arg.value_name(row.value_name)
-                .action(if row.param.has(Trait::AddsUp) {
+                .action(if row.traits.contains(&Trait::AddsUp) {
                     ArgAction::Append
                 } else {
                     ArgAction::Set

@@ -10,7 +10,7 @@ pub(crate) struct Row {
     pub(crate) value_name: &'static str,
     /// Whether the short screen shows it.
     pub(crate) is_common: bool,
-    pub(super) traits: &'static [Trait],
+    pub(crate) traits: &'static [Trait],
 }
 
 /// A property that only a few parameters have.

@@ -63,7 +63,7 @@ UNORDERED = re.compile(r"s(members|union|inter|diff)|h(keys|vals|getall)|keys")
 
 
 def fields(reply):
-    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2])}
+    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2], strict=True)}
 
 
 def commands(docs):
@@ -93,7 +93,7 @@ class Generator:
             parts.append(self.argument(argument, flags))
         if self.draw.random() < 0.3:
             moved = self.draw.sample([parts[at] for at in optional], len(optional))
-            for at, part in zip(optional, moved):
+            for at, part in zip(optional, moved, strict=True):
                 parts[at] = part
         return [word for part in parts for word in part]
 

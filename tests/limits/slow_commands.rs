@@ -75,7 +75,7 @@ fn requests_of_a_client_do_not_overtake_its_slow_ones() {
     }
 }
 
-/// Redis 8.4 knows an option that Larder does not, and would block the link.
+/// Redis 8.10 knows an option that Larder does not, and would block the link.
 #[test]
 fn a_blocking_request_with_an_unknown_option_is_not_forwarded() {
     let node = backend(|words| match words[0] {
@@ -87,7 +87,7 @@ fn a_blocking_request_with_an_unknown_option_is_not_forwarded() {
     });
     let coordinator = coordinator_over(&node);
     let (mut conn, mut other) = (coordinator.conn(), coordinator.conn());
-    let reply = conn.cmd("XREADGROUP GROUP g c CLAIM 1000 BLOCK 0 STREAMS stream >");
+    let reply = conn.cmd("XREADGROUP GROUP g c MAXCOUNT 1000 BLOCK 0 STREAMS stream >");
     assert_eq!(reply, Value::Error("ERR syntax error".into()));
     assert_eq!(other.cmd("SET k v"), Value::Simple("OK".into()));
 }

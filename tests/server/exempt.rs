@@ -138,8 +138,13 @@ fn refuses_growth_at_the_ceiling(conn: &mut Conn, megabytes: usize) {
     overwrite(conn, 3 * megabytes);
     assert_kept(conn, "session:{q}", stored);
     assert!(stats(conn)["fullest"].as_f64() > Some(0.99));
-    let refused = conn.cmd(&format!("CONFIG SET maxmemory {}kb", megabytes * 900)).text();
-    assert!(refused.contains("exempt keys that need a maxmemory"), "{refused}");
+    // The leader learns of the keys of other servers with their next heartbeat.
+    wait_for("the refusal of a lower limit", || {
+        let reply = conn.cmd(&format!("CONFIG SET maxmemory {}kb", megabytes * 900)).text();
+        run(conn, &format!("CONFIG SET maxmemory {megabytes}mb"));
+        reply.contains("exempt keys that need a maxmemory")
+    });
+    assert_kept(conn, "session:{q}", stored);
     run(
         conn,
         &format!("DEL{}", String::from_iter((0..20).map(|it| format!(" session:{{q}}{it}")))),

@@ -476,6 +476,8 @@ fn every_parameter_for_nodes_reaches_primaries_and_standbys() {
             ("stats-separator", _) => "/".to_owned(),
             ("notify-keyspace-events", _) => "gE".to_owned(),
             ("recovery", _) => "exact".to_owned(),
+            ("noevict-prefixes", _) => "job:".to_owned(),
+            ("noevict-databases", _) => "1".to_owned(),
             // Only coordinators use these.
             ("atomicity" | "colocate" | "colocate-auto", _) => continue,
             (_, "yes") => "no".to_owned(),
