@@ -242,6 +242,18 @@ fn an_import_fails_if_they_do_not_fit() {
     assert_kept(conn, "job:", 950);
 }
 
+/// Lets a worker wait for a job, and then fills the cache until a second job is evicted.
+fn evict_queue(conn: &mut Conn, worker: &mut Conn, queue: &str) {
+    worker.send(&format!("BLPOP {queue} 0"));
+    wait_for("the worker", || info(conn, "blocked_clients") == 1);
+    run(conn, &format!("RPUSH {queue} first second"));
+    assert_eq!(worker.read().items()[1].text(), "first");
+    wait_for("the eviction", || {
+        overwrite(conn, 1);
+        conn.cmd(&format!("EXISTS {queue}")).int() == 0
+    });
+}
+
 #[test]
 fn an_evicted_queue_is_reported_with_its_rule() {
     let site = Site::new();
@@ -250,9 +262,7 @@ fn an_evicted_queue_is_reported_with_its_rule() {
     run(conn, "RPUSH feed:1 nobody waits here");
     overwrite(conn, 3);
     assert_eq!(stats(conn)["evicted_queues"], 0);
-    assert_eq!(conn.cmd("BLPOP mail:wait 0.01"), Value::NullArray);
-    run(conn, "RPUSH mail:wait job");
-    overwrite(conn, 3);
+    evict_queue(conn, &mut server.conn(), "mail:wait");
     let advice = "the queue `mail:wait` was evicted, and its jobs are lost: add `mail:` to `noevict-prefixes`";
     assert_eq!(stats(conn)["advice"], advice);
     server.wait_logged(&[advice]);
@@ -261,9 +271,7 @@ fn an_evicted_queue_is_reported_with_its_rule() {
 
     // A rule for the last queue must not hide that another one still lacks a rule.
     for queue in ["a:wait", "b:wait"] {
-        conn.cmd(&format!("BLPOP {queue} 0.01"));
-        run(conn, &format!("RPUSH {queue} job"));
-        overwrite(conn, 3);
+        evict_queue(conn, &mut server.conn(), queue);
     }
     run(conn, "CONFIG SET noevict-prefixes 'mail: b:'");
     assert!(stats(conn)["advice"].as_str().unwrap().starts_with("the queue `a:wait` was"));
