@@ -31,7 +31,8 @@ def write(path: Path, contents: list[bytes]) -> Path:
 
 def measure(job: Job, kind: str) -> list[list[str]]:
     """Returns the rows of a kind of values."""
-    limit, halves = job.size(8, 64, 256) << 20, values.halves(kind)
+    # Under a lower limit, the buffers of a pipeline of large values leave Redis no room, and it refuses writes.
+    limit, halves = job.size(32, 64, 256) << 20, values.halves(kind)
     mean = statistics.mean(map(len, halves[1]))
     count = int(8 * limit / (mean + 40))
     with job.fleet() as fleet:

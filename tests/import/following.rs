@@ -329,9 +329,15 @@ fn a_key_that_cannot_be_fetched_again_is_named() {
 fn writes_of_documents_and_filters_are_followed() {
     let (source, target) = (redis(&[]), Server::up(&[]));
     let (from, mut importer) = (&mut source.conn(), Importer::start(&source, &target, &[]));
-    let writes =
-        "JSON.MSET a $ [1] b $ [2] c $ {}; JSON.ARRAPPEND a $ 5; JSON.MSET c $.x 3 b $[0] 4;
-        BF.RESERVE f 0.01 1 NONSCALING; BF.ADD f fits; BF.ADD f refused; BF.MADD f fits refused";
+    // After Valkey's JSON.MSET, the importer would fetch the keys, which this source only pretends to have.
+    let documents = match from.cmd("INFO server").text().contains("valkey_version") {
+        true => "JSON.SET a $ [1]; JSON.SET b $ [4]; JSON.SET c $ {}; JSON.SET c $.x 3",
+        false => "JSON.MSET a $ [1] b $ [2] c $ {}; JSON.MSET c $.x 3 b $[0] 4",
+    };
+    let writes = format!(
+        "{documents}; JSON.ARRAPPEND a $ 5;
+        BF.RESERVE f 0.01 1 NONSCALING; BF.ADD f fits; BF.ADD f refused; BF.MADD f fits refused"
+    );
     run(from, "SET first 1");
     writes.split(';').for_each(|line| run(from, &format!("DEBUG REPLICATE {line}")));
     run(from, "SET last 1");
