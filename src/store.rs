@@ -283,7 +283,7 @@ impl Store {
         self.events.hidden.set(slots);
     }
 
-    /// Notes that a client waits for the elements of a key. See `store/queues.rs`.
+    /// Notes that a client waits for the elements of a key. See `store/usage/queues.rs`.
     pub(crate) fn note_wait(&self, db: u8, name: &[u8]) {
         self.usage.queues.note_wait(usage::Key { db, name, hash: self.hash(name) });
     }

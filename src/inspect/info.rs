@@ -262,7 +262,7 @@ fn memory_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) ->
     writeln!(out, "exempt_bytes:{exempt}\r\nexempt_ceiling:{ceiling}\r")
 }
 
-/// Returns sections as a client sees them whose database is exempt. Libraries for queues warn unless they read this policy.
+/// Rewrites INFO for a client whose database is exempt. Libraries for queues warn unless the policy is `noeviction`.
 /// A node that copies keys to this one finds the real policy in `cache_policy`.
 pub(crate) fn without_eviction(info: &str) -> String {
     info.replacen("\nmaxmemory_policy:", "\nmaxmemory_policy:noeviction\r\ncache_policy:", 1)

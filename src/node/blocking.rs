@@ -596,7 +596,7 @@ impl Waiting {
         let own = if is_abandoned(&self.blocked) {
             None
         } else if found.row.has(flag::WRITE) {
-            // Idle entries are nothing that a write has brought, so serving the keys would not find them.
+            // Serving the keys looks only for new entries, so a request with CLAIM looks for idle entries itself.
             (is_by_group(found) && may_claim(&mut cx, request)).then(|| Cow::Owned(args.to_owned()))
         } else {
             // A read need not serve the others, who may be thousands.

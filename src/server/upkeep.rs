@@ -127,7 +127,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
     let (store, mut defragmenter) = (&node.store, Defragmenter::new());
     let (mut used, mut is_sampled) = (0, Instant::now());
     let mut idle = interval(Duration::from_millis(IDLE_TICK_MS));
-    let mut queue_warning = ExemptWarnings::default();
+    let mut exempt_warnings = ExemptWarnings::default();
     loop {
         let now = server.now_us() / 1000;
         let (limit, is_full) = (store.budget.limit(), store.budget.is_nearly_full());
@@ -138,7 +138,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
             let (allocated, active, _) = if matters { process::allocator() } else { (0, 0, 0) };
             let holes = active.saturating_sub(allocated);
             defragmenter.check(&node, holes);
-            queue_warning.check(store, now);
+            exempt_warnings.check(store, now);
             store.budget.hold_back(if is_full { defragmenter.lasting_holes() } else { 0 });
         }
         // Keys that are due but stay must not shorten the pause below.
