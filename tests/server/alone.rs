@@ -15,7 +15,7 @@ fn a_start_prints_a_few_lines_and_a_stop_keeps_the_keys() {
     }
     assert_eq!(log_without_slow_disk(&server), "");
     let status = site.run(&format!("cluster status {}", server.addr)).ok();
-    assert!(status.find(release) < status.find("member") && status.contains(release), "{status}");
+    assert!(status.starts_with("Servers  1/1 up") && status.contains(release), "{status}");
     store(&mut server.conn(), 1000);
     assert!(server.terminate().success());
     assert_no_warning(&server);
@@ -30,14 +30,18 @@ fn a_start_prints_a_few_lines_and_a_stop_keeps_the_keys() {
 }
 
 #[test]
-fn its_statistics_and_its_log_name_no_members() {
+fn its_statistics_its_status_and_its_log_name_no_members() {
     let site = Site::new();
     let mut server = site.alone("--dir data --appendonly yes --stats-sample-every 1");
     (0..100).for_each(|_| assert_eq!(server.conn().cmd("SET hot 1"), ok()));
     let stats = site.run(&format!("stats {}", server.addr)).ok();
     assert!(stats.starts_with(&format!("Larder {}", server.addr)), "{stats}");
     assert!(stats.contains("hot key"), "{stats}");
+    let status = site.run(&format!("cluster status {}", server.addr)).ok();
+    assert!(["node", "leader", "voter"].iter().all(|word| !status.contains(word)), "{status}");
     assert!(server.terminate().success());
+    let refusal = site.alone("").conn().cmd("CONFIG SET maxdisk 1gb").text();
+    assert!(refusal.ends_with("without --dir or --disk-dir"), "{refusal}");
     let said = stats + &server.stderr();
     assert!(said.contains("the append-only file has all keys"), "{said}");
     for word in ["coordinator", "node", "cluster", &(PORT + 11_000).to_string()] {

@@ -42,6 +42,9 @@ fn a_cluster_grows_into_three_zones_and_loses_one() {
     clients.check(&servers);
     assert_stored(&mut servers[3].conn(), 1000);
     assert_eq!(site.status(3)["may_fail"]["machines"], 0);
+    wait_for("the status counts servers, and not their nodes", || {
+        site.run(&format!("cluster status {}", site.addr(3))).out.contains("Servers  4/6 up")
+    });
     site.wait_status(3, |it| voters(it).iter().filter(|voter| voter["is_up"] == true).count() == 3);
 
     servers.splice(..2, [1, 2].map(start).map(Starting::ready));

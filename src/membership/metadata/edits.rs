@@ -127,6 +127,11 @@ fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String>
     if value.len() > VALUE_BYTES_MAX {
         return Err(format!("argument must be at most {VALUE_BYTES_MAX} bytes"));
     }
+    let lacks_directory = |flag: &str, node: &str| {
+        let which =
+            if roll.has_several_nodes() { format!(" (node {node})") } else { String::new() };
+        format!("this cache keeps nothing on disk without --dir or {flag}{which}")
+    };
     if let Some(param) = find(name.as_bytes()) {
         if param.has(Trait::Exempts) && !value.is_empty() && !Feature::Exemptions.is_on_at(level) {
             return Err(EXEMPTIONS_NEED_LEVEL.to_owned());
@@ -136,9 +141,7 @@ fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String>
             && value != "0"
             && let Some(node) = roll.node_without_disk()
         {
-            return Err(format!(
-                "this cache keeps nothing on disk without --dir or --disk-dir (node {node})"
-            ));
+            return Err(lacks_directory("--disk-dir", node));
         }
     }
     let logs = find(name.as_bytes()).is_some_and(|param| asks_for_log(param, value));
@@ -148,9 +151,7 @@ fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String>
     let saves =
         find(name.as_bytes()).is_some_and(|param| Setting::Save.is(param)) && !value.is_empty();
     match roll.node_without_snapshots().filter(|_| saves || logs) {
-        Some(node) => Err(format!(
-            "this cache keeps nothing on disk without --dir or --snapshot-dir (node {node})"
-        )),
+        Some(node) => Err(lacks_directory("--snapshot-dir", node)),
         None => Ok(()),
     }
 }

@@ -152,9 +152,16 @@ impl Roll {
         self.find_node(|holding| !holding.can_save && !holding.has_disk_dir)
     }
 
+    pub(crate) fn has_several_nodes(&self) -> bool {
+        self.connected_nodes().nth(1).is_some()
+    }
+
     fn find_node(&self, matches: impl Fn(&Holding) -> bool) -> Option<&str> {
-        let mut nodes = self.0.values().filter(|one| one.role == Role::Node && one.is_connected);
-        nodes.find(|one| matches(&one.holding)).map(|one| one.address.as_str())
+        self.connected_nodes().find(|one| matches(&one.holding)).map(|one| one.address.as_str())
+    }
+
+    fn connected_nodes(&self) -> impl Iterator<Item = &Process> {
+        self.0.values().filter(|one| one.role == Role::Node && one.is_connected)
     }
 }
 

@@ -126,9 +126,11 @@ fn lines(overview: &Description, nodes: &[NodeReport], width: usize) -> Vec<Line
         lines.extend(paint::wrap(Style::Bad, &paint::sentence(&paint::harmless(&reason)), width));
     }
     lines.push(headline(overview, &status.members));
+    // The voters and members of a lone server would tell its user nothing.
+    let is_alone = matches!(machines, [only] if only.is_server && only.state == "up");
     if let Some(group) = &status.group {
         let summary = voters::summary(group);
-        if !summary.is_empty() && overview.service.authority_heard {
+        if !summary.is_empty() && overview.service.authority_heard && !is_alone {
             lines.push(Line::of(Style::Plain, &summary));
         }
         if !group.advice.is_empty() && ![problem, &rescue].contains(&&group.advice) {
@@ -152,13 +154,27 @@ fn lines(overview: &Description, nodes: &[NodeReport], width: usize) -> Vec<Line
         if let Some(may_fail) = overview.may_fail.as_ref().filter(|_| machines.len() > 1) {
             lines.extend(paint::wrap(Style::Plain, &super::machines::tolerance(may_fail), width));
         }
+        if is_alone {
+            return lines;
+        }
         lines.push(Line::default());
     }
     lines.extend(members(status, nodes, standbys).lines(width));
     lines
 }
 
+/// Returns whether each machine runs `larder server`.
+fn has_only_servers(overview: &Description) -> bool {
+    !overview.machines.is_empty() && overview.machines.iter().all(|machine| machine.is_server)
+}
+
 fn headline(overview: &Description, members: &[MemberStatus]) -> Line {
+    if has_only_servers(overview) {
+        let all = overview.machines.len();
+        let up = overview.machines.iter().filter(|machine| machine.state == "up").count();
+        let text = format!("  {up}/{all} up, table {}", overview.epoch);
+        return Line::of(Style::Strong, "Servers").add(Style::Plain, &text);
+    }
     let with_slots = overview.nodes.iter().filter(|(_, slots)| *slots > 0).count();
     let nodes = || members.iter().filter(|member| member.role == Role::Node);
     let up = match nodes().count() {
@@ -198,11 +214,14 @@ fn changes(
         (MemberState::NotHeard, "not heard yet"),
         (MemberState::Down, "down"),
     ] {
-        // The headline counts nodes, so a bare number does too.
         let members = status.members.iter().filter(|member| member.state == state);
         let nodes = members.clone().filter(|member| member.role == Role::Node).count();
-        if nodes > 0 {
-            changes.push(format!("{nodes} {what}"));
+        match nodes {
+            0 => {}
+            // The headline then counts nodes, so a bare number does too.
+            _ if !has_only_servers(overview) => changes.push(format!("{nodes} {what}")),
+            1 => changes.push(format!("1 node {what}")),
+            _ => changes.push(format!("{nodes} nodes {what}")),
         }
         match members.count() - nodes {
             0 => {}
