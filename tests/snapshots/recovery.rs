@@ -107,11 +107,10 @@ fn config_set_turns_the_logs_of_a_cluster_on_and_off() {
 
 #[test]
 fn a_log_needs_a_directory_at_each_node_and_feature_level_2() {
-    let cluster = Cluster::start(1);
-    has(
-        &cluster.conn().cmd("CONFIG SET appendonly yes").text(),
-        &["--snapshot-dir", &cluster.nodes[0].server.addr],
-    );
+    let cluster = Cluster::start(2);
+    let refusal = cluster.conn().cmd("CONFIG SET appendonly yes").text();
+    has(&refusal, &["--snapshot-dir"]);
+    assert!(cluster.nodes.iter().any(|node| refusal.contains(&node.server.addr)), "{refusal}");
     assert_eq!(cluster.conn().cmd("CONFIG SET appendonly no"), ok());
     assert!(cluster.conn().cmd("LARDER SETTINGS").items().is_empty());
 
