@@ -48,7 +48,7 @@ pub(super) fn setinfo(
     let is_name = args.is(2, "LIB-NAME");
     let attribute = String::from_utf8_lossy(args.at(2)).into_owned();
     if !is_name && !args.is(2, "LIB-VER") {
-        return Err(Error::from(format!("ERR Unrecognized option '{attribute}'")));
+        return Err(Error::quoting(&[b"ERR Unrecognized option '", args.at(2), b"'"]));
     }
     let Ok(value) = valid_name(args.at(3)) else {
         let text =
@@ -185,10 +185,7 @@ fn client_type(name: &[u8]) -> Result<Type, Error> {
         b"normal" => Ok(Type::Normal),
         b"pubsub" => Ok(Type::Pubsub),
         b"master" | b"replica" | b"slave" => Ok(Type::None),
-        _ => {
-            let name = String::from_utf8_lossy(name);
-            Err(Error::from(format!("ERR Unknown client type '{name}'")))
-        }
+        _ => Err(Error::quoting(&[b"ERR Unknown client type '", name, b"'"])),
     }
 }
 
@@ -240,7 +237,7 @@ struct Filters {
 }
 
 fn known_user(cx: &Context<'_, '_>, name: &[u8]) -> Result<Vec<u8>, Error> {
-    let unknown = || Error::from_parts(&[b"ERR No such user '", name, b"'"]);
+    let unknown = || Error::quoting(&[b"ERR No such user '", name, b"'"]);
     cx.server.users.find(name).map(|_| name.to_vec()).ok_or_else(unknown)
 }
 

@@ -220,7 +220,7 @@ pub(super) fn replicas(
 
 /// Checks that the cluster has a node with this id.
 fn check_node(cx: &mut Context<'_, '_>, id: &[u8]) -> Result<(), Error> {
-    if topology(cx)?.has(id) { Ok(()) } else { Err(Error::from_parts(&[b"ERR Unknown node ", id])) }
+    if topology(cx)?.has(id) { Ok(()) } else { Err(Error::quoting(&[b"ERR Unknown node ", id])) }
 }
 
 /// Parses a slot; `None` if it is out of range.

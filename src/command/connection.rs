@@ -187,8 +187,11 @@ fn parse_hello<'a>(args: Args<'a>) -> Result<Hello<'a>, Error> {
             name = Some(super::clients::valid_name(args.at(at + 1))?);
             at += 2;
         } else {
-            let option = String::from_utf8_lossy(args.at(at));
-            return Err(Error::from(format!("ERR Syntax error in HELLO option '{option}'")));
+            return Err(Error::quoting(&[
+                b"ERR Syntax error in HELLO option '",
+                args.at(at),
+                b"'",
+            ]));
         }
     }
     Ok(Hello { proto, credentials, name })

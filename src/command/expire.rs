@@ -85,7 +85,7 @@ fn expire_by(
             b"GT" => gt = true,
             b"LT" => lt = true,
             _ => {
-                return Err(Error::from_parts(&[b"ERR Unsupported option ", option]));
+                return Err(Error::quoting(&[b"ERR Unsupported option ", option]));
             }
         }
     }

@@ -123,7 +123,7 @@ pub(super) fn replconf(
         let (name, value) = (args.at(at), args.at(at + 1));
         let unknown = |what: &[u8], word: &[u8]| {
             let word = &word[..word.len().min(128)];
-            Err(Error::from_parts(&[b"ERR Unrecognized ", what, b" option: ", word]))
+            Err(Error::quoting(&[b"ERR Unrecognized ", what, b" option: ", word]))
         };
         match &name.to_ascii_lowercase()[..] {
             b"capa" if args.is(at + 1, "eof") => options |= READS_MARK,

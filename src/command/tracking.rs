@@ -94,7 +94,7 @@ impl Options {
             let rest = b"'. Prefixes for a single client must not overlap.";
             let parts: [&[u8]; 7] =
                 [b"ERR Prefix '", prefix, b"' overlaps with ", what, b" '", other, rest];
-            return Err(Error::from_parts(&parts));
+            return Err(Error::quoting(&parts));
         }
         Ok(())
     }

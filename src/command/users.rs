@@ -136,7 +136,7 @@ fn strings(reply: &mut Reply<'_>, all: impl ExactSizeIterator<Item = impl AsRef<
 fn optional(args: Args<'_>) -> Result<Option<&[u8]>, Error> {
     if args.len() > 3 {
         let text = b"ERR unknown subcommand or wrong number of arguments for '";
-        return Err(Error::from_parts(&[text, args.at(1), b"'. Try ACL HELP."]));
+        return Err(Error::quoting(&[text, args.at(1), b"'. Try ACL HELP."]));
     }
     Ok(args.get(2))
 }
@@ -204,7 +204,7 @@ pub(super) fn cat(
         strings(reply, all_categories().iter());
         return Ok(());
     };
-    let unknown = || Error::from_parts(&[b"ERR Unknown category '", name, b"'"]);
+    let unknown = || Error::quoting(&[b"ERR Unknown category '", name, b"'"]);
     let category =
         all_categories().into_iter().find(|known| args.is(2, known)).ok_or_else(unknown)?;
     strings(reply, acl::members(cx.server.commands, category).iter().map(|entry| entry.full_name));
@@ -236,7 +236,7 @@ pub(super) fn dryrun(
     reply: &mut Reply<'_>,
     index: &'static Index,
 ) -> Result<(), Error> {
-    let missing = |what: &[u8], at| Error::from_parts(&[what, b" '", args.at(at), b"' not found"]);
+    let missing = |what: &[u8], at| Error::quoting(&[what, b" '", args.at(at), b"' not found"]);
     let user = cx.server.users.find(args.at(2)).ok_or_else(|| missing(b"ERR User", 2))?;
     let request = args.inner(3);
     if RENAMES.get().is_some_and(|renames| renames.resolve_request(request) == Name::Hidden) {

@@ -48,6 +48,13 @@ impl Error {
         Error(parts.concat().into())
     }
 
+    /// Like `from_parts`, but each part ends at its first NUL, since Redis prints arguments as C strings.
+    pub(crate) fn quoting(parts: &[&[u8]]) -> Self {
+        let bytes =
+            parts.iter().flat_map(|part| part.iter().copied().take_while(|&byte| byte != 0));
+        Error(bytes.collect())
+    }
+
     /// Returns the text, with invalid UTF-8 replaced.
     pub fn text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.0)

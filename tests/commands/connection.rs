@@ -3,7 +3,7 @@
 use super::{Cx, NOT_INT, Value, bulk, cases};
 
 cases!(run_shared: ping_echo, quit, reset, hello, hello_errors, auth_without_password, password,
-    password_hello, unknown, select);
+    password_hello, unknown, quoted_arguments, select);
 
 fn ping_echo(cx: &mut Cx) {
     cx.expect("PING", super::simple("PONG"));
@@ -13,6 +13,20 @@ fn ping_echo(cx: &mut Cx) {
     cx.bulk("ECHO \"\"", "");
     cx.arity("ping", &["PING a b"]);
     cx.arity("echo", &["ECHO", "ECHO a b"]);
+}
+
+/// An error quotes an argument up to its first NUL.
+fn quoted_arguments(cx: &mut Cx) {
+    for (line, error) in [
+        ("HELLO 2 ARG", "ERR Syntax error in HELLO option 'a'"),
+        ("CLIENT LIST TYPE ARG", "ERR Unknown client type 'a'"),
+        ("CONFIG SET ARG 1", "ERR Unknown option or number of arguments for CONFIG SET - 'a'"),
+        ("EXPIRE {p}a 1 ARG", "ERR Unsupported option a"),
+        ("FUNCTION LIST ARG", "ERR Unknown argument a"),
+        ("XPENDING {p}a ARG", "NOGROUP No such key '{p}a' or consumer group 'a'"),
+    ] {
+        cx.error(&line.replace("ARG", r#""a\x00b""#), &cx.key(error));
+    }
 }
 
 fn quit(cx: &mut Cx) {

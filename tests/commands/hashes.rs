@@ -186,6 +186,10 @@ fn fields_expire_errors(cx: &mut Cx) {
     let count = "ERR The `numfields` parameter must match the number of arguments";
     cx.error("HTTL {p}a FIELDS 1 one two", count);
     cx.error("HEXPIRE {p}a 10 FOO 1 one", "ERR unknown argument: FOO");
+    cx.error(r#"HEXPIRE {p}a 10 "a\x00b" 1 one"#, "ERR unknown argument: a");
+    cx.error("HGETEX {p}a PERSIST FIELDS x", "ERR invalid number of fields");
+    cx.error("HGETEX {p}a PERSIST FIELDS 1", "ERR wrong number of arguments");
+    cx.arity("hgetex", &["HGETEX {p}a EX 10 FIELDS"]);
     cx.error("HEXPIRE {p}a 10 FIELDS 2 one", "ERR wrong number of arguments");
     cx.error("HEXPIRE {p}a 10 FIELDS 0 one", "ERR Parameter `numFields` should be greater than 0");
     cx.error("HTTL {p}a FIELDS 0 one", "ERR Number of fields must be a positive integer");

@@ -65,8 +65,8 @@ pub(crate) fn changes<'a>(
     for at in (2..args.len()).step_by(2) {
         let given = String::from_utf8_lossy(args.at(at));
         let Some((param, name)) = find_named(args.at(at)) else {
-            let text = "ERR Unknown option or number of arguments for CONFIG SET - ";
-            return Err(refusal.unwrap_or_else(|| Error::from(format!("{text}'{given}'"))));
+            let text = b"ERR Unknown option or number of arguments for CONFIG SET - '";
+            return Err(refusal.unwrap_or_else(|| Error::quoting(&[text, args.at(at), b"'"])));
         };
         let reason = match param.access {
             Access::Start | Access::Fixed => Some("can't set immutable config"),

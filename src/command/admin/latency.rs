@@ -17,7 +17,7 @@ pub(crate) fn doctor(
 
 /// Returns the error for an event without samples.
 pub(crate) fn no_samples(event: &[u8]) -> Error {
-    Error::from_parts(&[b"ERR No samples available for event '", event, b"'"])
+    Error::quoting(&[b"ERR No samples available for event '", event, b"'"])
 }
 
 pub(crate) fn graph(

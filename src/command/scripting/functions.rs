@@ -108,7 +108,7 @@ fn check_count(args: Args<'_>, most: usize) -> Result<(), Error> {
         return Ok(());
     }
     let text = b"ERR unknown subcommand or wrong number of arguments for '";
-    Err(Error::from_parts(&[text, args.at(1), b"'. Try FUNCTION HELP."]))
+    Err(Error::quoting(&[text, args.at(1), b"'. Try FUNCTION HELP."]))
 }
 
 /// Returns whether a cluster-aware client's change of a library has reached this node from another primary already.
@@ -141,7 +141,7 @@ fn load_into((server, libraries): (&Server, &Libraries), args: Args<'_>) -> Resu
     let last = args.len() - 1;
     for at in 2..last {
         if !args.is(at, "REPLACE") {
-            return Err(Error::from_parts(&[b"ERR Unknown option given: ", args.at(at)]));
+            return Err(Error::quoting(&[b"ERR Unknown option given: ", args.at(at)]));
         }
     }
     let code = args.at(last);
@@ -211,7 +211,7 @@ pub(crate) fn list(
                 args.get(at).ok_or(Error::new("ERR library name argument was not given"))?;
             pattern = Some(Pattern::new(&given.to_ascii_lowercase()));
         } else {
-            return Err(Error::from_parts(&[b"ERR Unknown argument ", args.at(at)]));
+            return Err(Error::quoting(&[b"ERR Unknown argument ", args.at(at)]));
         }
         at += 1;
     }

@@ -164,7 +164,7 @@ pub(crate) fn pfdebug(
             registers.ranks().iter().for_each(|&rank| reply.int(rank.into()));
         }
     } else {
-        return Err(Error::from_parts(&[b"ERR Unknown PFDEBUG subcommand '", args.at(1), b"'"]));
+        return Err(Error::quoting(&[b"ERR Unknown PFDEBUG subcommand '", args.at(1), b"'"]));
     }
     Ok(())
 }

@@ -157,7 +157,7 @@ impl AccessOptions {
                     at + 2
                 }
                 (b"FIELDS", _) if fields.is_some() => return Err(FIELDS_REPEATED),
-                (b"FIELDS", _) if at + 2 >= args.len() => return Err(Error::arity(name)),
+                (b"FIELDS", _) if at + 1 == args.len() => return Err(Error::arity(name)),
                 (b"FIELDS", _) => {
                     let invalid = Error::new("ERR invalid number of fields");
                     fields.insert(Fields::behind(args, at, 1 + usize::from(sets), invalid)?).end()
@@ -181,7 +181,7 @@ impl AccessOptions {
 }
 
 fn unknown(option: &[u8]) -> Error {
-    Error::from_parts(&[b"ERR unknown argument: ", option])
+    Error::quoting(&[b"ERR unknown argument: ", option])
 }
 
 /// Parses the expiry time of a field. Unlike that of a key that is set, it may be 0.

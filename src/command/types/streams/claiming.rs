@@ -79,7 +79,7 @@ impl Release {
                     1
                 }
                 _ => {
-                    return Err(Error::from_parts(&[
+                    return Err(Error::quoting(&[
                         b"ERR Unrecognized XNACK option '",
                         option,
                         b"'",

@@ -13,21 +13,21 @@ const NO_KEY: Error = Error::new(
 
 /// Returns the error for a missing key or a missing group.
 pub(super) fn no_group(key: &[u8], group: &[u8], when: &str) -> Error {
-    let parts = [b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"];
-    Error::from_parts(&[&parts.concat(), when.as_bytes()])
+    let when = when.as_bytes();
+    Error::quoting(&[b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'", when])
 }
 
 /// Returns the error for a missing group of an existing key.
 pub(super) fn no_group_of_key(key: &[u8], group: &[u8]) -> Error {
     let parts = [&b"NOGROUP No such consumer group '"[..], group, b"' for key name '", key, b"'"];
-    Error::from_parts(&parts)
+    Error::quoting(&parts)
 }
 
 /// Returns the error for invalid options of a subcommand.
 pub(crate) fn wrong_subcommand(args: Args<'_>) -> Error {
     let (name, of) = (args.at(1), args.at(0).to_ascii_uppercase());
     let text = b"ERR unknown subcommand or wrong number of arguments for '";
-    Error::from_parts(&[text, &name[..name.len().min(128)], b"'. Try ", &of, b" HELP."])
+    Error::quoting(&[text, &name[..name.len().min(128)], b"'. Try ", &of, b" HELP."])
 }
 
 /// Parses the options of XGROUP CREATE and SETID: whether to create the stream, and how many entries were read.
@@ -329,7 +329,7 @@ pub(crate) fn xclaim(
             claim.same_count = true;
             continue;
         }
-        let unknown = || Error::from_parts(&[b"ERR Unrecognized XCLAIM option '", option, b"'"]);
+        let unknown = || Error::quoting(&[b"ERR Unrecognized XCLAIM option '", option, b"'"]);
         let known = ["IDLE", "TIME", "RETRYCOUNT", "LASTID"].into_iter().any(is);
         let value = options.next().filter(|_| known).ok_or_else(unknown)?;
         if is("LASTID") {
