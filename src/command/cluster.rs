@@ -37,8 +37,9 @@ fn topology(cx: &Context<'_, '_>) -> Result<Topology, Error> {
     if let Some(cluster) = cx.server.cluster_handle() {
         let own =
             Endpoint { id: cluster.id, address: cluster.address.clone(), card: cluster.card() };
-        let shard = Discovery::new(cx.server, &cx.session.client).and_then(|it| it.shard(own));
-        if let Some((epoch, coordinators)) = shard {
+        let discovery = Discovery::new(cx.server, &cx.session.client);
+        discovery.as_ref().map_or(Ok(()), Discovery::check_started)?;
+        if let Some((epoch, coordinators)) = discovery.and_then(|it| it.shard(own)) {
             return Ok(Topology::of_coordinators(cluster.id, epoch, coordinators));
         }
     }

@@ -6,7 +6,7 @@
 
 use super::Context;
 use crate::cluster::status::machines::{Endpoint, Masters};
-use crate::cluster::{NodeId, now_ms};
+use crate::cluster::{MemberState, NodeId, now_ms};
 use crate::config::{Setting, port_of};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Phase;
@@ -79,10 +79,14 @@ pub(super) struct Discovery {
     has_tls: bool,
     /// The other coordinators, each with whether it is up.
     others: Vec<(Endpoint, bool)>,
+    /// The members that the leader knows to be down or leaving. Empty while no leader is heard.
+    gone: Vec<NodeId>,
     /// The coordinators that are to get no clients.
     withdrawn: Vec<NodeId>,
     /// The client has connected to `sentinel-port`.
     is_at_sentinel: bool,
+    /// This coordinator is a member of a cluster, and has not learnt the other members yet.
+    is_starting: bool,
     /// Why this one does not serve.
     problem: Option<String>,
 }
@@ -106,21 +110,27 @@ impl Discovery {
         if plain != 0 && (own.port == tls) != (local.port() == tls) {
             own.port = local.port();
         }
-        let (mut masters, mut others, mut withdrawn) = Default::default();
+        let (mut masters, mut others, mut gone, mut withdrawn) = Default::default();
+        let (report, mut is_starting) = (cluster.map(|it| it.service_report()), false);
         if let Some(cluster) = cluster {
             let (view, register) = (cluster.cluster_view(), cluster.register.lock().clone());
             let age_ms = now_ms().saturating_sub(view.at_ms);
             let status = view.status.iter().map(|status| status.aged(age_ms, cluster.id));
             let all = status.flat_map(|status| register.coordinators(&status));
             others = all.filter(|(it, _)| it.id != cluster.id).collect::<Vec<_>>();
+            if report.as_ref().is_some_and(|report| report.authority_heard) {
+                let members = view.status.iter().flat_map(|status| &status.members);
+                let is_gone = |state| !matches!(state, MemberState::Up | MemberState::NotHeard);
+                gone = members.filter(|it| is_gone(it.state)).map(|it| it.id).collect();
+            }
+            is_starting = view.status.is_none() || register.masters.of("").is_none();
             withdrawn = register.withdrawn.clone();
             // It may be behind NAT, which only members cannot be.
             let is_alone =
                 others.is_empty() && register.masters.of("").is_some_and(|it| it.id == cluster.id);
             masters = if is_alone { Masters::default() } else { register.masters.clone() };
         }
-        let serves =
-            cluster.is_none_or(|it| it.service_report().serving) && !server.withholds_keys();
+        let serves = report.is_none_or(|it| it.serving) && !server.withholds_keys();
         let problem = match server.phase() {
             _ if serves && server.metadata.is_in_doubt() => {
                 Some("the leader is not heard".to_owned())
@@ -138,8 +148,10 @@ impl Discovery {
             masters,
             has_tls,
             others,
+            gone,
             withdrawn,
             is_at_sentinel,
+            is_starting,
             problem,
         })
     }
@@ -200,11 +212,20 @@ impl Discovery {
         self.masters.of("").is_some_and(|master| master.id.to_string() != self.own.id)
     }
 
+    /// Fails if this coordinator could name only itself so far. A client of Redis Cluster would forget the other servers
+    /// for that answer, and have nobody to ask when this one fails.
+    pub(super) fn check_started(&self) -> Result<(), Error> {
+        let problem = self.problem.as_ref().filter(|_| self.is_starting);
+        problem.map_or(Ok(()), |problem| Err(Error::from(format!("CLUSTERDOWN {problem}"))))
+    }
+
     /// Returns what clients of Redis Cluster are told, unless this coordinator names itself: the epoch, and the addresses
-    /// of all coordinators with whether they are up, the master first.
+    /// of all coordinators with whether they are up, the master first. Clients forget a coordinator that is not up, so the
+    /// silence of a leader, during which all others look silent too, must not count.
     pub(super) fn shard(&self, own: Endpoint) -> Option<(u64, Vec<(Endpoint, bool)>)> {
         let master = self.masters.of("")?;
-        let others = self.others.iter().cloned().chain([(own, true)]);
+        let others = self.others.iter().map(|(it, _)| (it.clone(), !self.gone.contains(&it.id)));
+        let others = others.chain([(own, true)]);
         let others = others.filter(|(it, _)| it.id != master.id && it.address != master.address);
         let reached = |(it, is_up): (Endpoint, bool)| {
             Some((Endpoint { address: Instance::of(&it, self.has_tls)?.address(), ..it }, is_up))

@@ -208,6 +208,26 @@ fn each_primary_accepts_a_change_of_functions_once() {
     send_to_all(&[b"FUNCTION", b"RESTORE", &dump], "OK", 1);
 }
 
+/// A client keeps only the servers of the last reply to CLUSTER SLOTS.
+#[test]
+fn a_server_without_a_leader_does_not_make_clients_forget_the_others() {
+    let site = Site::new();
+    let first = site.machine(1, "--cluster-mode yes");
+    wait_for("the port", || Conn::try_tcp(&site.addr(1)).is_some());
+    let refusal = Conn::tcp(&site.addr(1)).cmd("CLUSTER SLOTS");
+    assert!(matches!(&refusal, Value::Error(it) if it.starts_with("CLUSTERDOWN")), "{refusal:?}");
+
+    let [second, third] = [2, 3].map(|number| site.machine(number, "--cluster-mode yes"));
+    let mut servers = [first, second, third].map(Starting::ready);
+    site.wait_even(&[1, 2, 3]);
+    let survivor = site.leader() % 3 + 1;
+    (1..=3).filter(|&it| it != survivor).for_each(|number| servers[number - 1].kill());
+    site.wait_status(survivor, |it| it["service"]["authority_heard"] == false);
+    let slots = servers[survivor - 1].conn().cmd("CLUSTER SLOTS");
+    let hosts = slots.items()[0].items()[2..].iter().map(|node| node.items()[0].text());
+    assert_eq!(BTreeSet::from_iter(hosts), [1, 2, 3].map(|it| site.host(it)).into());
+}
+
 #[test]
 fn the_other_servers_are_the_replicas_of_the_master() {
     let site = Site::new();
