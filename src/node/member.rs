@@ -13,9 +13,10 @@ use std::sync::Arc;
 pub(super) const NO_LEASE: Error =
     Error::new("CLUSTERDOWN this node holds no lease just now; nothing was executed");
 
-/// An empty reply would pass for that of the primary which the client has in mind.
+/// An empty reply would pass for that of the primary which the client has in mind. After `-CLUSTERDOWN`, cluster clients
+/// ask for the nodes again and retry; `-MASTERDOWN` would reach the application.
 const NO_PRIMARY: Error = Error::new(
-    "MASTERDOWN this standby has no primary, so it cannot list or count keys: ask for the cluster's nodes again",
+    "CLUSTERDOWN this standby has no primary, so it cannot list or count keys: ask for the cluster's nodes again",
 );
 
 /// Returns whether a command lists, counts or removes the keys of a whole node.

@@ -184,7 +184,7 @@ fn a_standby_without_a_primary_passes_reads_on_but_lists_no_keys() {
     assert_eq!(conn.cmd("READONLY"), ok());
     wait_for("the spare's table", || conn.cmd("GET key:0").text() == "0");
     (1..30).for_each(|key| assert_eq!(conn.cmd(&format!("GET key:{key}")).text(), key.to_string()));
-    assert!(conn.cmd("DBSIZE").text().starts_with("MASTERDOWN"));
+    assert!(conn.cmd("DBSIZE").text().starts_with("CLUSTERDOWN this standby has no primary"));
 }
 
 #[test]
