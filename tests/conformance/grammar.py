@@ -91,7 +91,10 @@ class Draw:
         """Removes, replaces or adds an argument."""
         at = self.random.randrange(first, len(words) + 1)
         keep = self.random.choice((0, 1, 1))
-        words[at : at + keep] = self.random.choice(([], [self.random.choice(MISTAKES)]))
+        wrong = self.random.choice(([], [self.random.choice(MISTAKES)]))
+        # AGGREGATE COUNT is no mistake, but redis-server 7 lacks it. Other rows compare it with Redis 8.8.
+        if [words[at - 1].upper(), *wrong] != [b"AGGREGATE", b"COUNT"]:
+            words[at : at + keep] = wrong
 
     def key(self, kind):
         random = self.random
