@@ -70,7 +70,8 @@ fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
         wait_for("the status names it", || {
             cluster.authority().overview()["warnings"].to_string().contains(&old.server.addr)
         });
-        old.wait_logged(&["no leader has been heard"]);
+        // These are the words of the previous release.
+        old.wait_logged(&["no authority has been heard"]);
         assert_eq!(old.overview()["epoch"], 0);
     }
 }
