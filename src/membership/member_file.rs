@@ -1,7 +1,7 @@
 //! The file that a node whose table has tenures begins or ends with: a snapshot or a log, whose note says whose keys it has
 //! and all else that a standby inherits. One piece of work on it runs at a time.
 
-use crate::cluster::failover::tenures::{Provenance, SERVED, Source};
+use crate::cluster::failover::tenures::{KEPT, Provenance, SERVED, Source};
 use crate::cluster::{NodeId, SlotSet};
 use crate::config::Setting;
 use crate::filesystem::deferred;
@@ -168,14 +168,15 @@ impl MemberFile {
             let kept = persistence::set_all_aside(node, &path)?;
             let Some((kept, Found { note, file })) = kept.zip(found) else { return Ok(()) };
             let (is_final, name) = (note.provenance.source == Source::Final, kept.display());
-            if note.slots().is_empty() || why == SERVED && (note.provenance.is_copy || !is_final) {
-                tracing::info!(file = %name, "this file is not needed: the cluster has its keys, or newer ones");
+            let is_outdated = why == SERVED && (note.provenance.is_copy || !is_final);
+            if note.slots().is_empty() || why == KEPT || is_outdated {
+                tracing::info!(file = %name, "this file is not needed: {KEPT}");
             } else {
                 tracing::warn!(
                     file = %name,
                     keys = Some(file.summary.keys).filter(|&keys| keys > 0),
                     "this node starts empty. Its file is not loaded, as its values may be outdated: {why}. To load the keys \
-                     nevertheless, with the directories of all nodes: larder restore --unloaded {} COORDINATOR",
+                     nevertheless, with the directories of all nodes: larder restore --unloaded {} HOST:PORT",
                     node.server.config.text_of(Setting::SnapshotDir)
                 );
             }

@@ -156,6 +156,21 @@ fn the_last_server_to_stop_may_lose_its_disk() {
 }
 
 #[test]
+fn a_late_server_does_not_advise_restoring_keys_that_its_standby_serves() {
+    let site = Site::new();
+    let mut servers = site.three(WITH_STANDBYS);
+    store(&mut servers[0].conn(), 1000);
+    site.run(&format!("cluster stop {}", site.addr(1))).ok();
+    servers.iter_mut().for_each(|it| assert!(it.wait_exit().success()));
+    let others = [2, 3].map(|number| site.machine(number, WITH_STANDBYS)).map(Starting::ready);
+    assert_size(&others, 1000);
+    let late = site.machine(1, WITH_STANDBYS).ready();
+    site.wait_even_with(&[1, 2, 3], 1);
+    assert!(!site.path("1/node-1/final.snapshot").exists());
+    assert!(!late.stderr().contains("--unloaded"), "{}", late.stderr());
+}
+
+#[test]
 fn slots_wait_for_a_server_that_has_saved_them() {
     let (site, flags) = (Site::new(), format!("{WITH_STANDBYS} --resume-timeout 1"));
     let servers = site.three(&flags);

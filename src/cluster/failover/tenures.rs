@@ -11,6 +11,8 @@ use std::ops::Range;
 
 /// The reason not to load a copy while others have the keys of its slots.
 pub(crate) const SERVED: &str = "the cluster has served its slots since it was saved";
+/// The reason not to load a copy whose keys another node has taken over without a loss.
+pub(crate) const KEPT: &str = "the cluster has its keys, or newer ones";
 
 /// What kind of copy it is.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -78,12 +80,14 @@ impl Provenance {
 
     /// Returns whether it is a state of the same keys as another copy, and has all writes of that.
     pub(crate) fn supersedes(&self, other: &Provenance) -> bool {
-        let is_missing = |Gap { after, until, earlier, .. }| {
-            other.position > after && other.position.0 < until || other.position.0 < earlier
-        };
         (self.cluster, self.lineage) == (other.cluster, other.lineage)
             && self.position >= other.position
-            && !self.gap.is_some_and(is_missing)
+            && !self.gap.is_some_and(|gap| other.is_in(gap))
+    }
+
+    /// Returns whether this copy may have writes that its lineage has lost in a gap.
+    fn is_in(&self, Gap { after, until, earlier, .. }: Gap) -> bool {
+        self.position > after && self.position.0 < until || self.position.0 < earlier
     }
 
     pub(crate) fn is_log(&self) -> bool {
@@ -93,11 +97,13 @@ impl Provenance {
     /// Explains why it is not loaded.
     pub(crate) fn why_void(&self, table: &ClusterTable, node: NodeId) -> &'static str {
         let why = why_void((self.cluster, self.node), table, node);
-        let is_alone = table.number(node) == Some(self.lineage.0) && !table.is_protected(node);
+        let is_owner = table.number(node) == Some(self.lineage.0);
+        let is_alone = is_owner && !table.is_protected(node);
         match self.successor(table, node) {
             Some(_) if is_alone && self.source != Source::Final => {
                 "it may lack the last writes, and `recovery` is not `latest`"
             }
+            Some(tenure) if !is_owner && !tenure.gap.is_some_and(|gap| self.is_in(gap)) => KEPT,
             None if why == SERVED => "the cluster has served its slots since, without these keys",
             _ => why,
         }
