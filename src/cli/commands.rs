@@ -256,8 +256,9 @@ fn cluster() -> Command {
     let upgrade = Command::new("upgrade")
         .about("Raise the feature level once all members run this release")
         .after_help(
-            "Example:\n  larder cluster upgrade 10.0.0.3:6379\n\nUsers and stored settings need it. It cannot be undone: \
-             earlier releases are refused from then on. A new cluster has the level from the start.",
+            "Example:\n  larder cluster upgrade 10.0.0.3:6379\n\nAfter an upgrade, new features such as --maxdisk and \
+             --noevict-prefixes stay off until you raise the level. Raising the level cannot be undone: earlier releases \
+             are refused from then on. A new cluster has the level from the start.",
         )
         .arg(server())
         .args(login());

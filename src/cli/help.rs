@@ -26,7 +26,7 @@ const HEADINGS: [&str; 9] = [
 
 /// The last line of every help screen of a server.
 pub(super) const VARIABLES: &str =
-    "Each flag can also be set in the environment: --data-dir is LARDER_DATA_DIR.";
+    "Each flag can also be set in the environment: --log-level is LARDER_LOG_LEVEL.";
 
 /// Returns the flags of the parameters that belong to these servers.
 pub(super) fn params(scopes: &[Scope]) -> Vec<Arg> {

@@ -149,7 +149,7 @@ table! {
     DrainTimeout: row("Cluster", ("drain-timeout", "SECONDS"), (Kind::Number { min: 0, max: 86_400 }, "0"), (Scope::Node, Access::RunTime),
         "How long a node that stops may copy its keys to other nodes\nIn seconds. Default: until it has made no progress for 40 seconds. The keys that are not copied by then are lost, unless the node stops because of a signal and can save them."),
     ClusterMode: row("Cluster", ("cluster-mode", "yes|no"), (Kind::Bool, "no"), (Scope::Coordinator, Access::Start),
-        "Look like a Redis Cluster of one node that has all slots: yes or no\nFor applications whose client speaks to Redis Cluster only. Clients are told the address that they have connected to, or --cluster-announce."),
+        "Look like a Redis Cluster with one shard that has all slots: yes or no\nFor applications whose client speaks to Redis Cluster only. Clients are told the address that they have connected to, or --cluster-announce."),
     Databases: no_flag(fixed("databases", Kind::Number { min: 1, max: i32::MAX as i64 }, "16")),
     Port: with(&[OfMember], no_flag(unchanged("port", Kind::Number { min: 0, max: 65_535 }, "0"))),
     Bind: with(&[OfMember], no_flag(unchanged("bind", Kind::Text, ""))),

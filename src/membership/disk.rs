@@ -82,7 +82,7 @@ impl DataDir {
     }
 
     fn lock(path: &str) -> Result<Self> {
-        let what = || format!("--data-dir {path}");
+        let what = || format!("the data directory {path}");
         create_directory(path.as_ref(), 0o777).with_context(what)?;
         let path = PathBuf::from(path);
         // The last incarnation may have ended between renaming a file and syncing the directory.
@@ -90,7 +90,7 @@ impl DataDir {
         let lock = open_lock(&path.join("lock")).with_context(what)?;
         if !crate::filesystem::try_lock(&lock, &path).with_context(what)? {
             return Err(anyhow!(
-                "another process uses it: every member needs a directory of its own"
+                "another process uses it: give each server its own --dir, and each node or coordinator its own --data-dir"
             ))
             .with_context(what);
         }

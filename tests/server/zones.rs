@@ -27,7 +27,7 @@ fn a_cluster_grows_into_three_zones_and_loses_one() {
     };
     let mut servers = Vec::from([1, 2, 3].map(start).map(Starting::ready));
     site.wait_status(1, |it| {
-        it["may_fail"]["reason"] == "without zone z1, the voters have no majority"
+        it["may_fail"]["reason"] == "if zone z1 failed, the voters would have no majority"
     });
     store(&mut servers[0].conn(), 1000);
     servers.extend([4, 5, 6].map(start).map(Starting::ready));

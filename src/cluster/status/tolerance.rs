@@ -48,7 +48,7 @@ fn check<'a>(
     if let Some(name) =
         up.iter().find(|name| 2 * up.iter().filter(|it| it != name).count() <= count)
     {
-        return Err(format!("without {noun} {name}, the voters have no majority"));
+        return Err(format!("if {noun} {name} failed, the voters would have no majority"));
     }
     for owner in table.owners() {
         let address = &owner.address;

@@ -145,18 +145,18 @@ impl<N: Connections> Driver<N> {
             ));
         }
         let needs = if !Feature::Metadata.is_on_at(level) {
-            "which users, stored settings, standbys and transactions across nodes need"
+            "users, stored settings, standbys and transactions across nodes"
         } else if !Feature::Terms.is_on_at(level) {
-            "at which silent or stopped nodes keep their keys"
+            "keeping the keys of silent or stopped nodes"
         } else if !Feature::CompletionRecords.is_on_at(level) {
-            "at which requests wait out a failover, and voters are spread over zones"
+            "requests that wait out a failover, and voters in several zones"
         } else {
-            "which exempt keys, values on disk, and subscribers that outlast a failover need"
+            "eviction exemptions, values on disk, and subscribers that outlast a failover"
         };
         (level < LEVEL && self.blockers().is_empty()).then(|| {
             format!(
-                "all members support feature level {LEVEL}, {needs}: raise it by `larder cluster upgrade`. Earlier \
-                 releases are refused from then on"
+                "feature level {LEVEL} is available, and is needed for {needs}: raise the level with `larder cluster \
+                 upgrade`. Earlier releases are refused from then on"
             )
         })
     }

@@ -98,7 +98,7 @@ impl<N: Connections> Driver<N> {
                 self.network.ask(owner, Request::Failover);
             }
             if let Some(owner) = decides.authority.due_switchover(now) {
-                tracing::info!(%owner, "a primary switches over, so that each machine has one");
+                tracing::info!(%owner, "a primary switches over, so that each machine has one primary");
                 self.network.ask(owner, Request::Failover);
             }
         }

@@ -97,6 +97,9 @@ fn wait_for_standbys(connection: &mut Connection) -> Result<()> {
         let Some(all) = overview.standbys.filter(|_| has_servers) else { return Ok(()) };
         let is_coming = !all.spare.is_empty() || all.pairs.iter().any(|it| it.state == "filling");
         if all.unprotected_slots == 0 || !is_coming {
+            if printed.is_some() {
+                print_line("Done: no standby is being filled any more.");
+            }
             return Ok(());
         }
         let slots = human::thousands(all.unprotected_slots);

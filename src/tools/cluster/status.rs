@@ -305,6 +305,8 @@ fn members(status: &Status, nodes: &[NodeReport], standbys: Option<&Standbys>) -
                 short(member.id),
                 (if member.slots == 0 && standbys.is_some_and(|all| all.has(&member.address)) {
                     "standby"
+                } else if is_node && member.slots > 0 {
+                    "primary"
                 } else if is_node {
                     "node"
                 } else if member.is_authority {
