@@ -7,7 +7,7 @@ use crate::util::wait_for;
 
 fn is_advised(cluster: &Cluster) -> bool {
     let (_, status) = cluster_status(&cluster.authority().server.addr);
-    status.replace('\n', " ").contains("support feature level 4")
+    status.replace('\n', " ").contains("feature level 4 is available")
 }
 
 /// Raises the level of a cluster that is ready for it.
