@@ -160,6 +160,8 @@ struct Share {
     participants: SmallVec<[usize; 4]>,
     /// It is in a batch without needing a transaction, so the statistics leave it out.
     is_guest: bool,
+    /// The statistics count all nodes of the attempt for this request, not only its participants.
+    needs_all_nodes: bool,
 }
 
 /// What the nodes have been told.
@@ -355,6 +357,12 @@ impl Attempt {
     /// Notes the keys of a command for the statistics.
     pub(crate) fn note_keys(&mut self, found: Found, args: Args<'_>) {
         found.row.keys.positions(args).for_each(|at| self.share().prefix.add(args.at(at)));
+    }
+
+    /// Notes for the statistics that the current member has needed all nodes of the attempt. A blocking pop is executed
+    /// at one node, but is chosen by the elements at all nodes. If only one node counted, its keys would get no colocation rule.
+    pub(crate) fn note_all_nodes(&mut self) {
+        self.share().needs_all_nodes = true;
     }
 
     /// Ends the attempt at its nodes.
@@ -667,8 +675,12 @@ impl Attempt {
         if replies.is_ok() {
             let server = self.router.server();
             let (separator, now) = (server.config.text_of(Setting::StatsSeparator), now_ms());
-            for Share { prefix, participants, .. } in self.shares.iter().filter(|it| !it.is_guest) {
-                server.transactions.note_commit(prefix, participants.len(), &separator, now);
+            for share in self.shares.iter().filter(|it| !it.is_guest) {
+                let nodes = match share.needs_all_nodes {
+                    true => self.participants.len(),
+                    false => share.participants.len(),
+                };
+                server.transactions.note_commit(&share.prefix, nodes, &separator, now);
             }
         }
         if replies.is_err() && self.writes {

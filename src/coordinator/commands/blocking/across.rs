@@ -180,6 +180,7 @@ impl Round<'_> {
             taker.tried.set(began);
             attempt.begin_member(position as u16, taker.is_quiet, true);
             attempt.note_keys(self.found, request.args());
+            attempt.note_all_nodes();
             let (pop, mode) = (request.for_key(keys[*key]), Mode::new(db, taker.proto));
             origins.push(submit(attempt, (self.found, pop.args()), mode, When::AtCommit).await?);
         }

@@ -84,6 +84,28 @@ fn queues_get_their_own_rules_which_are_shown_and_kept() {
     assert_eq!(served(&up, &["GET bull:a:{tag}"]).text(), "1");
 }
 
+/// Workers like those of Sidekiq wait for several queues, but each pop changes only one node.
+#[test]
+fn pops_from_queues_on_several_nodes_get_a_rule() {
+    let up = Server::up(&[]);
+    let keys = |prefix: &str| Vec::from_iter((0..12).map(|at| format!("{prefix}{at}"))).join(" ");
+    let (mut producer, mut worker, mut job) = (up.conn(), up.conn(), 0);
+    wait_for("the rules", || {
+        for _ in 0..10 {
+            job += 1;
+            // The list gets its job after the request, and the sorted set before.
+            worker.send(&format!("BRPOP {} 0", keys("list:")));
+            assert_eq!(producer.cmd(&format!("LPUSH list:{} {job}", job % 12)).int(), 1);
+            assert_eq!(worker.read().items()[1].text(), job.to_string());
+            assert_eq!(producer.cmd(&format!("ZADD sorted:{} 1 {job}", job % 12)).int(), 1);
+            let popped = worker.cmd(&format!("BZPOPMIN {} 0", keys("sorted:")));
+            assert_eq!(popped.items()[1].text(), job.to_string());
+        }
+        automatic(&up) == ["list:", "sorted:"]
+    });
+    assert_eq!(served(&up, &["DBSIZE"]).int(), 0);
+}
+
 #[test]
 fn a_large_prefix_is_not_gathered_and_one_that_grows_is_spread() {
     let cluster = Cluster::start(3);
