@@ -245,6 +245,14 @@ fn keys_cannot_control_the_terminal() {
 }
 
 #[test]
+fn one_hit_and_one_miss_are_singular() {
+    let mut report = sample();
+    (report.cache.hits, report.cache.misses) = (1, 1);
+    let text = page(&report, None, 80);
+    assert!(text.contains("1 hit, 1 miss\n"), "{text}");
+}
+
+#[test]
 fn big_numbers_fit() {
     let mut report = sample();
     report.cache.hits = u64::MAX;

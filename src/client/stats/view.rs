@@ -88,7 +88,13 @@ fn gauges(report: &Statistics) -> Vec<Gauge> {
             "hit ratio",
             ratio(cache.hits, reads),
             Chart::Bar(cache.hits as f64 / reads as f64),
-            format!("{} hits, {} misses", count(cache.hits), count(cache.misses)),
+            format!(
+                "{} {}, {} {}",
+                count(cache.hits),
+                if cache.hits == 1 { "hit" } else { "hits" },
+                count(cache.misses),
+                if cache.misses == 1 { "miss" } else { "misses" },
+            ),
         ),
     };
     let expire = match cache.expires {
