@@ -170,9 +170,10 @@ fn an_index_finds_cold_documents() {
     run(conn, "DEL d:7");
     run(conn, "JSON.SET d:8 $.tag '\"t7\"'");
     for index in ["early", "late"] {
-        let search = format!("FT.SEARCH {index} @tag:{{t7}} SORTBY n LIMIT 0 1 RETURN 1 $.text");
-        wait_for(index, || run(conn, &search).items()[0] == Value::Int(DOCUMENTS as i64 / 100));
-        let reply = run(conn, &search);
+        // Without a timeout, the query waits until the index is built.
+        let options = "SORTBY n LIMIT 0 1 RETURN 1 $.text TIMEOUT 0";
+        let reply = run(conn, &format!("FT.SEARCH {index} @tag:{{t7}} {options}"));
+        assert_eq!(reply.items()[0].int(), DOCUMENTS as i64 / 100, "{index}");
         assert!(reply.items()[1].text() == "d:8" && reply.items()[2].items()[1].text() == text);
     }
     assert!(info(conn, "disk_values") > 4000 && info(conn, "evicted_keys") == 0);
