@@ -135,6 +135,34 @@ fn machines_come_and_go_with_one_command() {
 }
 
 #[test]
+fn leave_removes_a_primary_while_a_restarted_server_has_none() {
+    let site = Site::new();
+    let mut servers = site.three("");
+    let fourth = site.machine(4, "").ready();
+    site.wait_even(&[1, 2, 3, 4]);
+    store(&mut servers[0].conn(), 1000);
+    let status = site.status(1);
+    let standby_of = |number| {
+        let is_on = |node: &Json, number| node.as_str().unwrap().starts_with(&site.host(number));
+        let mut pairs = status["standbys"]["pairs"].as_array().unwrap().iter();
+        let pair = pairs.find(|pair| is_on(&pair["owner"], number)).unwrap();
+        (1..=4).find(|&other| is_on(&pair["standby"], other)).unwrap()
+    };
+    // This server and the fourth hand their slots to different ones, which then have two primaries each.
+    let is_apart = |number| number != 4 && number != standby_of(4);
+    let number = (1..4).find(|&it| is_apart(it) && is_apart(standby_of(it))).unwrap();
+    stop(fourth);
+    assert!(servers[number - 1].terminate().success());
+    servers[number - 1] = site.machine(number, "").ready();
+    site.wait_status(number, |status| {
+        machines(status).iter().filter(|it| it.contains(" up ")).count() == 3
+    });
+    site.run(&format!("cluster leave @4 {}", site.addr(number))).ok();
+    site.wait_even(&[1, 2, 3]);
+    assert_stored(&mut servers[0].conn(), 1000);
+}
+
+#[test]
 fn leave_succeeds_if_the_voter_is_removed_just_before_its_order() {
     let site = Arc::new(Site::new());
     let [first, _second, third] = site.three("");

@@ -135,22 +135,44 @@ fn remove_voter(options: &ClientOptions, machine: &Machine) -> Result<()> {
     Ok(())
 }
 
+/// Returns whether the slot table has more owners than these machines should hold: one for each server that is left.
+///
+/// The number of owners comes from the table, since the status may lack a server for a moment, as during an election.
+/// If that server's owners were not counted, the leave would end early, and some slots would never get a standby.
+fn has_surplus(owners: usize, machines: &[Machine]) -> bool {
+    let due = |machine: &Machine| match machine.is_server {
+        true => usize::from(machine.state != "down" || machine.owners > 0),
+        false => machine.owners.into(),
+    };
+    owners > machines.iter().map(due).sum()
+}
+
+/// Returns advice if a server is down that holds a surplus owner, since only an owner that is up can become a standby.
+fn server_to_start(machines: &[Machine]) -> Option<String> {
+    let server = machines.iter().find(|it| it.is_server && it.state == "down" && it.owners > 1)?;
+    Some(format!(
+        "the server at {} has two primaries, and is down. Start that server or remove it, and then repeat this command",
+        harmless(&server.address)
+    ))
+}
+
 /// Has the cluster forget a server that is down, and waits until it has one owner less, if it has one too many. Returns
 /// whether all keys are kept.
 fn shrink(options: &ClientOptions, machine: &Machine) -> Result<bool> {
     let (mut connection, mut progress) =
         (Connection::open(options)?, Progress::new("of a primary's keys copied"));
     let nodes = node_reports(&mut connection);
-    let (mut first, mut best, mut since, mut is_accepted) = (None, None, Instant::now(), false);
+    let (mut best, mut since) = (None, Instant::now());
+    // An owner that goes before the leader has accepted the request goes for another reason, and does not count.
+    let mut owners_when_accepted = None;
     loop {
         let overview = description(&mut connection)?;
-        let up = || overview.machines.iter().filter(|it| it.is_server && it.state == "up");
-        let is_surplus = up().any(|it| it.owners > 1) && up().all(|it| it.owners > 0);
+        let is_surplus = has_surplus(overview.nodes.len(), &overview.machines);
         let planned = overview.status.as_ref().map_or(0, |it| it.planned + it.unowned);
         let is_draining = planned > 0 || overview.nodes.iter().any(|(_, slots)| *slots == 0);
         let listed = overview.machines.iter().find(|it| it.address == machine.address);
         let is_shown = listed.is_some_and(|it| !it.nodes.is_empty());
-        let has_shrunk = overview.nodes.len() < *first.get_or_insert(overview.nodes.len());
+        let has_shrunk = owners_when_accepted.is_some_and(|owners| overview.nodes.len() < owners);
         if !is_shown && (has_shrunk || !is_surplus && !is_draining) {
             let losses = Losses::since(&nodes, &node_reports(&mut connection));
             losses.print();
@@ -158,10 +180,10 @@ fn shrink(options: &ClientOptions, machine: &Machine) -> Result<bool> {
         }
         if listed.is_some() && (is_shown || is_surplus && !is_draining) {
             match ask(&mut connection, &["LARDER", "LEAVE", &machine.address]) {
-                Ok(_) => is_accepted = true,
+                Ok(_) => _ = owners_when_accepted.get_or_insert(overview.nodes.len()),
                 // The machine may just have been forgotten, or a leader is being elected.
                 Err(error)
-                    if is_accepted
+                    if owners_when_accepted.is_some()
                         || error
                             .downcast_ref()
                             .is_some_and(|it: &Refusal| it.code == ErrorCode::TryAgain)
@@ -175,12 +197,51 @@ fn shrink(options: &ClientOptions, machine: &Machine) -> Result<bool> {
             reached.into_iter().for_each(|(_, percent)| progress.show(percent));
         } else if since.elapsed() >= PATIENCE {
             let members = overview.status.iter().flat_map(|status| &status.members);
-            let why = members.filter_map(failure).next();
+            let why =
+                members.filter_map(failure).next().or_else(|| server_to_start(&overview.machines));
             bail!(
                 "a primary has not become a standby yet: {}",
                 why.as_deref().unwrap_or("`larder cluster status` shows why")
             );
         }
         std::thread::sleep(CHECK_INTERVAL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(state: &str, owners: u16) -> Machine {
+        Machine { is_server: true, state: state.to_owned(), owners, ..Machine::default() }
+    }
+
+    #[test]
+    fn a_surplus_owner_is_seen_in_any_status() {
+        let (up, gone) = (|owners| server("up", owners), || server("down", 0));
+        for machines in [
+            vec![up(2), up(1), up(1), gone()],
+            vec![up(2), up(2), up(0), gone()],
+            vec![server("degraded", 2), up(1), up(1)],
+            vec![server("down", 2), up(1), up(1)],
+            vec![],
+        ] {
+            assert!(has_surplus(4, &machines), "{machines:?}");
+        }
+        for machines in [
+            vec![up(2), up(1), up(1), up(0), gone()],
+            vec![up(1), up(1), up(1), server("down", 1)],
+            vec![up(1), up(1), Machine { is_server: false, ..up(2) }],
+        ] {
+            assert!(!has_surplus(4, &machines), "{machines:?}");
+        }
+    }
+
+    #[test]
+    fn a_server_that_is_down_with_the_surplus_owner_is_named() {
+        let down = Machine { address: "e:1".to_owned(), ..server("down", 2) };
+        let machines = [server("up", 2), server("down", 1), down];
+        assert!(server_to_start(&machines).unwrap().starts_with("the server at e:1 "));
+        assert_eq!(server_to_start(&machines[..2]), None);
     }
 }
