@@ -197,7 +197,6 @@ pub(super) const WITHOUT_EFFECT: &[Param] = &[
     fixed("set-proc-title", Kind::Bool, "no", SYSTEM),
     kept("shutdown-timeout", number(0, INT), "10", REPLICAS),
     fixed("socket-mark-id", number(0, INT), "0", SYSTEM),
-    kept("stop-writes-on-bgsave-error", Kind::Bool, "yes", "writes go on after a failed save"),
     fixed("supervised", Kind::Choice(&["upstart", "systemd", "auto", "no"]), "no", SYSTEM),
     fixed("syslog-enabled", Kind::Bool, "no", LOG),
     fixed("syslog-facility", Kind::Text, "local0", LOG),
