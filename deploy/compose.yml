@@ -1,5 +1,5 @@
 # Three servers on one host: any one container may fail. docs/deploy.md says how to make the image and the secrets.
-# A Prometheus on their network scrapes /metrics/server on port 9121 of each.
+# A Prometheus on their network scrapes /metrics/server on port 9121 of each. For the series by prefix, it logs in.
 name: larder
 
 x-server: &server

@@ -96,7 +96,6 @@ spec:
             - --requirepass-file=/etc/larder/client.pass
             - "--appendonly=yes"
             - "--log-format=json"
-            - "--protect-stats-json=yes"
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -9,6 +9,7 @@ mod families;
 mod guard;
 pub(crate) mod health_socket;
 mod histogram;
+mod labels;
 mod live;
 mod page;
 mod problems;
@@ -42,6 +43,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use labels::Names;
 use live::{Live, Sample};
 use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
 use std::collections::BTreeMap;
@@ -88,6 +90,8 @@ const INDEX: &str = "Larder: metrics of this server
                   lease or does not hear the leader, or a standby is not in sync with its primary. It also lists, one
                   per line, what is wrong although it serves: for example, a voter is down, or a node lacks a password
 /dashboard.json   a dashboard for Grafana: import it
+
+With a password, the page, /stats.json and the metrics that name prefixes or indexes need a login.
 ";
 const DASHBOARD: &str = include_str!("metrics/dashboard.json");
 
@@ -215,15 +219,14 @@ async fn exchange(
     let take = || registration.lock().unwrap_or_else(PoisonError::into_inner);
     let answer = service_fn(|request| {
         let source = source.clone();
-        let admitted = source.guard.check(&source.server, &request, peer);
-        // While a refusal is delayed, its connection may still have to make room.
-        if admitted.is_ok() {
-            drop(take().take());
-        }
         async move {
-            let mut response = match admitted {
-                Ok(()) => source.answer(&request).await,
-                Err(refusal) => refuse(refusal).await,
+            // While a failed login is delayed, its connection may still have to make room.
+            let mut response = match source.guard.check(&source.server, &request, peer).await {
+                Ok(names) => {
+                    drop(take().take());
+                    source.answer(&request, names).await
+                }
+                Err(refusal) => refuse(&refusal),
             };
             page::confine(response.headers_mut());
             Ok::<_, Infallible>(response)
@@ -280,7 +283,7 @@ impl Source {
         })
     }
 
-    async fn answer(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+    async fn answer(&self, request: &Request<Incoming>, names: Names) -> Response<Full<Bytes>> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n");
             refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
@@ -294,7 +297,7 @@ impl Source {
                 self.live(request.uri().query()).await.unwrap_or_else(|error| unavailable(&error))
             }
             "/" => text(StatusCode::OK, INDEX),
-            "/metrics" => metrics(self.scrape_member().await, request),
+            "/metrics" => metrics(self.scrape_member().await, names, request),
             // If the ports of the nodes served this too, scraping all ports would count their keys twice.
             scrape::SERVER if self.server.process.is_server() && self.server.role == Role::Node => {
                 text(
@@ -302,7 +305,7 @@ impl Source {
                     "scrape only the port of --metrics: it includes this node\n",
                 )
             }
-            scrape::SERVER => metrics(self.scrape_server().await, request),
+            scrape::SERVER => metrics(self.scrape_server().await, names, request),
             "/stats.json" => match self.report(&[]).await {
                 Ok(report) => json(serde_json::to_vec(&report).unwrap_or_default()),
                 Err(error) => unavailable(&error),
@@ -382,6 +385,8 @@ impl Source {
     }
 
     /// Returns whether the server is healthy, and what is wrong. If it is not, the first sentence says why.
+    ///
+    /// `/healthz` needs no login, so these sentences must name no key, prefix or index. Those go into [`problems`].
     fn findings(&self, nodes: &[NodeReport]) -> (bool, Vec<String>) {
         let mut problem = self.server.why_unavailable();
         if problem.is_none() && self.server.role != Role::Node {
@@ -530,8 +535,7 @@ impl Source {
     }
 }
 
-async fn refuse(refusal: Refusal) -> Response<Full<Bytes>> {
-    sleep(refusal.delay).await;
+fn refuse(refusal: &Refusal) -> Response<Full<Bytes>> {
     let mut response = text(refusal.status, format!("{}\n", refusal.reason));
     if refusal.status == StatusCode::UNAUTHORIZED {
         let challenge = HeaderValue::from_static("Basic realm=\"Larder\", charset=\"UTF-8\"");
@@ -559,9 +563,9 @@ fn json(body: impl Into<Bytes>) -> Response<Full<Bytes>> {
     respond(StatusCode::OK, "application/json", body)
 }
 
-fn metrics(scrape: Scrape, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+fn metrics(scrape: Scrape, names: Names, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     let format = Format::accepted(request.headers());
-    match families::encode(scrape, format) {
+    match families::encode(scrape, names, format) {
         Ok(metrics) => respond(StatusCode::OK, format.content_type(), metrics),
         Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
     }

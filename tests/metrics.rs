@@ -3,7 +3,7 @@
 mod page;
 
 use crate::tools::{redis_cli, run, run_within};
-use crate::util::http::{Page, exchange, get, get_with};
+use crate::util::http::{Page, exchange, get, get_as, get_with};
 use crate::util::{EVENTUALLY, Server, Value, free_ports, larder, wait_for};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -188,7 +188,7 @@ fn the_report_as_json_is_the_one_that_clients_get() {
 }
 
 #[test]
-fn asking_leaves_no_trace_and_needs_no_login() {
+fn asking_leaves_no_trace() {
     let node = Server::node(&[]);
     let coordinator = &Server::coordinator(&[&node], &[&ON, &["--maxclients", "1"][..]].concat());
     let mut conn = coordinator.conn();
@@ -203,7 +203,7 @@ fn asking_leaves_no_trace_and_needs_no_login() {
     };
     let first = metrics(coordinator);
     for _ in 0..20 {
-        assert_eq!(get(&addrs(coordinator)[0], "/stats.json").status, 200);
+        assert_eq!(get_as(&addrs(coordinator)[0], "/stats.json", ":secret").status, 200);
     }
     let last = metrics(coordinator);
     assert_eq!(traces(&first), traces(&last));

@@ -16,7 +16,6 @@ secret: ""
 settings:
   appendonly: "yes"
   log-format: json
-  protect-stats-json: "yes"
 
 # The memory limit also sets the default maxmemory: 30 % of the limit with standbys, and 60 % without.
 # Without a request for memory, Kubernetes requests the limit.
@@ -54,6 +53,9 @@ monitoring:
   podMonitor: false
   # The rules cover all releases that a Prometheus scrapes, so turn them on for only one release.
   alerts: false
+  # An existing Secret with the username and password of a user that may read all keys. The PodMonitor then logs in, and
+  # also gets the series that name prefixes and indexes. The alerts do not need those.
+  secret: ""
   # Labels by which your Prometheus selects both objects, such as `release: prometheus`.
   labels: {}
 

@@ -4,8 +4,11 @@
 //! evictions, prefixes, the curve): if coordinators did so too, sums over all targets would count it twice. Both export
 //! their traffic, with the label `role`, because a node counts the requests of its coordinators, too. Names of keys are
 //! not used as labels, as their number is unlimited; of prefixes, only the biggest are.
+//!
+//! A scrape without a login gets only the samples whose [`labels`] are all public.
 
 use super::histogram::Histogram;
+use super::labels::{self, Names};
 use crate::cluster::Warning;
 use crate::report::{
     Ages, Disk, Exempt, IndexReport, PrefixReport, Savings, Standbys, Statistics, Transactions,
@@ -100,9 +103,16 @@ pub(super) struct Figures {
 }
 
 /// Writes a report as metrics.
-pub(super) fn encode(scrape: Scrape, format: Format) -> std::result::Result<String, Error> {
+pub(super) fn encode(
+    mut scrape: Scrape,
+    names: Names,
+    format: Format,
+) -> std::result::Result<String, Error> {
+    if names == Names::Hidden {
+        scrape.own.report.errors = labels::public_errors(&scrape.own.report.errors);
+    }
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(scrape));
+    registry.register_collector(Box::new(Exposition(scrape, names)));
     let mut out = String::new();
     match format {
         Format::OpenMetrics => text::encode(&mut out, &registry)?,
@@ -111,8 +121,22 @@ pub(super) fn encode(scrape: Scrape, format: Format) -> std::result::Result<Stri
     Ok(out)
 }
 
-impl Collector for Scrape {
+/// A scrape, and whether its client may see names.
+#[derive(Debug)]
+struct Exposition(Scrape, Names);
+
+impl Collector for Exposition {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result {
+        let Exposition(scrape, names) = self;
+        scrape.families().into_iter().try_for_each(|mut family| {
+            family.samples.retain(|sample| *names == Names::Shown || sample.is_public());
+            family.encode(&mut encoder)
+        })
+    }
+}
+
+impl Scrape {
+    fn families(&self) -> Vec<Family> {
         let mut out = Families::default();
         out.server(&self.own.report);
         out.traffic(&self.own.report);
@@ -134,7 +158,7 @@ impl Collector for Scrape {
             out.node = Some(address.clone());
             node.add_to(&mut out);
         }
-        out.list.iter().try_for_each(|family| family.encode(&mut encoder))
+        out.list
     }
 }
 
@@ -237,6 +261,12 @@ fn counter(value: u64) -> ConstCounter<u64> {
 struct Sample {
     labels: Vec<(&'static str, String)>,
     metric: Box<dyn EncodeMetric>,
+}
+
+impl Sample {
+    fn is_public(&self) -> bool {
+        self.labels.iter().all(|(name, _)| labels::is_public(name))
+    }
 }
 
 struct Family {
@@ -703,7 +733,10 @@ mod tests {
             latency: latency.clone(),
             ..CommandReport::default()
         }];
-        report.errors.insert("ERR".to_owned(), 3);
+        report.errors.extend(
+            [("ERR", 3), ("token", 2), ("OTHER", 1)].map(|(code, count)| (code.to_owned(), count)),
+        );
+        report.indexes = vec![IndexReport { name: "people".to_owned(), ..IndexReport::default() }];
         report.cluster = Some(ClusterReport { serving: true, ..ClusterReport::default() });
         let prefix = |number| PrefixReport {
             prefix: format!("a \"b\\\n{number}"),
@@ -729,6 +762,10 @@ mod tests {
     }
 
     fn shown(role: Role, format: Format) -> String {
+        encoded(role, Names::Shown, format)
+    }
+
+    fn encoded(role: Role, names: Names, format: Format) -> String {
         let has_keys = role == Role::Node;
         let own = Figures {
             standbys: Some(Standbys { pairs: vec![Pair::default()], ..Standbys::default() }),
@@ -738,7 +775,7 @@ mod tests {
             has_keys,
             ..Figures::default()
         };
-        encode(Scrape { own, nodes: BTreeMap::new() }, format).unwrap()
+        encode(Scrape { own, nodes: BTreeMap::new() }, names, format).unwrap()
     }
 
     #[track_caller]
@@ -786,6 +823,26 @@ mod tests {
     }
 
     #[test]
+    fn without_a_login_only_the_series_with_names_are_missing() {
+        for role in [Role::Node, Role::Coordinator] {
+            let [all, public] =
+                [Names::Shown, Names::Hidden].map(|names| encoded(role, names, Format::Text));
+            let is_named = |series: &&str| {
+                ["{prefix=", "{index=", "token"].iter().any(|it| series.contains(it))
+            };
+            let (mut expected, mut found) = (Vec::new(), Vec::new());
+            for (text, list) in [(&all, &mut expected), (&public, &mut found)] {
+                let samples = text.lines().filter(|line| !line.starts_with('#'));
+                list.extend(samples.filter_map(|line| Some(line.rsplit_once(' ')?.0)));
+            }
+            expected.retain(|series| !is_named(series));
+            assert_eq!(found, expected);
+            let other = format!("larder_errors_total{{role=\"{}\",code=\"OTHER\"}} 3", role.name());
+            assert_lines(&public, &[&other]);
+        }
+    }
+
+    #[test]
     fn a_coordinator_leaves_to_nodes_what_is_theirs() {
         let text = shown(Role::Coordinator, Format::OpenMetrics);
         assert_lines(
@@ -806,7 +863,8 @@ mod tests {
     #[test]
     fn a_node_whose_keys_are_locked_exports_the_rest() {
         let own = Figures { report: report(Role::Node), ..Figures::default() };
-        let text = encode(Scrape { own, nodes: BTreeMap::new() }, Format::Text).unwrap();
+        let text =
+            encode(Scrape { own, nodes: BTreeMap::new() }, Names::Shown, Format::Text).unwrap();
         assert_lines(&text, &["larder_errors_total{role=\"node\",code=\"ERR\"} 3"]);
         assert!(!text.contains("larder_keys") && !text.contains("keyspace"), "{text}");
     }

@@ -124,10 +124,12 @@ def check_templates():
         named = re.split("[.=]", mistake)[-2]
         done = subprocess.run(["helm", "template", CHART, "--set", mistake], capture_output=True, text=True)
         assert done.returncode != 0 and named in done.stderr, done
-    rendered = run("helm", "template", CHART, "--set", "monitoring.podMonitor=true,monitoring.alerts=true")
+    rendered = run("helm", "template", CHART, "--set", "monitoring.podMonitor=true,monitoring.alerts=true,monitoring.secret=viewer")
     specs = {one["kind"]: one.get("spec") for one in yaml.safe_load_all(rendered)}
     assert specs["PrometheusRule"] == yaml.safe_load((DEPLOY / "alerts.yml").read_text()), "copy alerts.yml into the chart"
     assert specs["PodMonitor"]["selector"] == specs["StatefulSet"]["selector"]
+    login = specs["PodMonitor"]["podMetricsEndpoints"][0]["basicAuth"]
+    assert login == {key: {"name": "viewer", "key": key} for key in ("username", "password")}
 
 
 def check_manifests():

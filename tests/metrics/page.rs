@@ -103,12 +103,20 @@ fn a_login_needs_access_to_all_keys() {
 }
 
 #[test]
-fn with_the_flag_only_the_page_is_guarded() {
-    for (flags, status) in [(&["--requirepass", "secret"][..], 401), (&[][..], 403)] {
-        let node = Server::node(&[&ON[..], flags].concat());
-        let addr = &addrs(&node)[0];
-        let found = GUARDED.map(|path| browse(addr, path, "other.test", "").status);
-        assert_eq!(found, [status, status, 200, 200, 200]);
+fn with_the_flag_no_scrape_is_refused() {
+    for (flags, expected) in [
+        ("--requirepass secret", [401, 401, 401, 200, 200]),
+        ("--requirepass secret --protect-stats-json no", [401, 401, 200, 200, 200]),
+        ("", [403, 403, 403, 200, 200]),
+        ("--protect-stats-json no", [403, 403, 200, 200, 200]),
+    ] {
+        let node = Server::node(&Vec::from_iter(ON.into_iter().chain(flags.split_whitespace())));
+        let (addr, mut conn) = (&addrs(&node)[0], node.conn());
+        conn.cmd("AUTH secret");
+        assert_eq!(conn.cmd("SET user:1 x"), ok());
+        assert_eq!(GUARDED.map(|path| browse(addr, path, "other.test", "").status), expected);
+        let has_names = browse(addr, "/metrics", "other.test", "").body.contains("prefix=\"user\"");
+        assert_eq!(has_names, flags != "--requirepass secret", "{flags}");
         assert!(get(addr, "/").body.contains("/healthz"));
     }
 }

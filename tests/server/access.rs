@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::tools::run;
-use crate::util::http;
+use crate::util::http::{self, get_as};
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
@@ -92,6 +92,102 @@ fn commands_change_the_logins_of_every_socket() {
     fs::write(site.path("users.acl"), "user default off\nuser new on >secret +@all\n").unwrap();
     send(&mut conn, &["ACL LOAD"]);
     assert_only(&server, "new secret", &["", "five", "old secret"]);
+}
+
+/// The word that all names and values of [`store_secrets`] contain.
+const SECRET: &str = "t0ken";
+
+/// Puts [`SECRET`] wherever a client can: into keys, prefixes, values, rules, an index and the error of a script.
+fn store_secrets(conn: &mut Conn) {
+    send(conn, &[&format!("CONFIG SET noevict-prefixes {SECRET}:")]);
+    send(conn, &[&format!("FT.CREATE {SECRET} PREFIX 1 {SECRET}: SCHEMA {SECRET} TAG")]);
+    for number in 0..30 {
+        send(conn, &[&format!("MSET {SECRET}{number}:user {SECRET} {SECRET}{number} {SECRET}")]);
+        assert_eq!(conn.cmd(&format!("HSET {SECRET}:{number} {SECRET} {SECRET}")).int(), 1);
+    }
+    let failed = conn.cmd(&format!("EVAL \"return {{err = KEYS[1] .. ' is locked'}}\" 1 {SECRET}"));
+    assert_eq!(failed.text(), format!("{SECRET} is locked"));
+}
+
+/// Checks that no socket of a server shows [`SECRET`] without a login, by HTTP or by RESP.
+#[track_caller]
+fn assert_no_secret(server: &Server) {
+    use std::io::{Read, Write};
+    let paths = ["/", "/metrics", "/metrics/server", "/stats.json", "/healthz", "/page/live.json"];
+    let pages = paths.map(|path| format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n"));
+    let commands =
+        "HELLO 3\r\nINFO everything\r\nLARDER STATS JSON\r\nCONFIG GET *\r\nKEYS *\r\nQUIT\r\n";
+    for addr in listening(server) {
+        for request in pages.iter().map(String::as_str).chain([commands]) {
+            let (mut socket, mut response) =
+                (std::net::TcpStream::connect(&addr).unwrap(), Vec::new());
+            socket.set_read_timeout(Some(EVENTUALLY)).unwrap();
+            socket.write_all(request.as_bytes()).unwrap();
+            // A port for another protocol may reset the connection.
+            drop(socket.shutdown(std::net::Shutdown::Write));
+            drop(socket.read_to_end(&mut response));
+            let response = String::from_utf8_lossy(&response);
+            assert!(!response.contains(SECRET), "{addr}: {request}\n{response}");
+        }
+    }
+}
+
+/// Checks that the metrics at an address have the names for a login such as `app:secret`.
+#[track_caller]
+fn assert_names_for(addr: &str, login: &str) {
+    let page = get_as(addr, "/metrics/server", login).body;
+    for label in ["prefix", "index"] {
+        assert!(page.contains(&format!("{label}=\"{SECRET}")), "no {label} in\n{page}");
+    }
+    assert!(get_as(addr, "/stats.json", login).body.contains(SECRET));
+}
+
+#[test]
+fn a_lone_server_shows_names_only_after_a_login() {
+    let site = Site::new();
+    let server = site.alone(&format!("--dir d --metrics @1:9000 --sentinel-port {SENTINEL_PORT}"));
+    let (addr, conn) = (format!("{}:9000", site.host(1)), &mut server.conn());
+    store_secrets(conn);
+    assert_names_for(&addr, "");
+    send(conn, &["CONFIG SET requirepass one"]);
+    assert_no_secret(&server);
+    assert_names_for(&addr, "default:one");
+    let errors = |code| format!("larder_errors_total{{role=\"coordinator\",code=\"{code}\"}}");
+    assert_eq!(get_as(&addr, "/metrics", "default:one").sample(&errors(SECRET)), Some(1.0));
+
+    send(conn, &["ACL SETUSER viewer on >two %R~*", "ACL SETUSER app on >three ~app:* +@all"]);
+    assert_names_for(&addr, "viewer:two");
+    // Alerts need these series, whatever is wrong with the login.
+    for login in ["", "default:wrong", "app:three"] {
+        let page = get_as(&addr, "/metrics/server", login);
+        assert_eq!(page.sample(&errors("OTHER")), Some(1.0), "{login}: {page:?}");
+        assert!(page.body.contains("\nlarder_keys{") && !page.body.contains(SECRET), "{page:?}");
+    }
+}
+
+#[test]
+fn three_servers_show_names_only_after_a_login() {
+    let site = Site::new();
+    let start = |number| site.machine(number, &format!("--metrics @{number}:9000"));
+    let mut servers = [1, 2, 3].map(start).map(Starting::ready);
+    site.wait_even(&[1, 2, 3]);
+    let (addrs, conn) =
+        ([1, 2, 3].map(|it| format!("{}:9000", site.host(it))), &mut servers[0].conn());
+    store_secrets(conn);
+    send(conn, &["ACL SETUSER default resetpass >one"]);
+    for (server, addr) in servers.iter().zip(&addrs) {
+        assert_no_secret(server);
+        assert_names_for(addr, "default:one");
+    }
+    // Without a leader, the password may have been changed.
+    servers[1..].iter_mut().for_each(Server::kill);
+    wait_for("the doubt", || get_as(&addrs[0], "/stats.json", "default:one").status == 503);
+    assert_no_secret(&servers[0]);
+    let page = get_as(&addrs[0], "/metrics/server", "default:one");
+    assert!(
+        page.body.contains("\nlarder_cluster_serving ") && !page.body.contains(SECRET),
+        "{page:?}"
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What the container image and the chart need of a server.
 
 use super::*;
-use crate::util::http::get;
+use crate::util::http::{get, get_as};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
@@ -62,15 +62,12 @@ fn the_defaults_apply_and_their_metrics_port_may_be_taken() {
 }
 
 #[test]
-fn stats_json_can_need_the_password_on_all_ports() {
+fn stats_json_needs_the_password_on_all_ports() {
     let site = Site::new();
-    let _server = start(&site, "--requirepass secret --protect-stats-json yes --replicas 1", 1);
+    let _server = start(&site, "--requirepass secret --replicas 1", 1);
     for addr in [0, 1, 2].map(|member| metrics(&site, member)) {
         assert_eq!(get(&addr, "/stats.json").status, 401);
         assert_eq!([get(&addr, "/metrics").status, get(&addr, "/").status], [200; 2]);
-        let login = data_encoding::BASE64.encode(b"default:secret");
-        let request = format!("GET /stats.json HTTP/1.1\r\nAuthorization: Basic {login}\r\n\r\n");
-        let response = ask(TcpStream::connect(&addr).unwrap(), &request);
-        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        assert_eq!(get_as(&addr, "/stats.json", "default:secret").status, 200);
     }
 }

@@ -48,6 +48,12 @@ pub fn get_with(addr: &str, path: &str, headers: &str) -> Page {
     exchange(addr, format!("GET {path} HTTP/1.0\r\nHost: {addr}\r\n{headers}\r\n").as_bytes())
 }
 
+/// Requests `GET path` with a login such as `user:password`.
+pub fn get_as(addr: &str, path: &str, login: &str) -> Page {
+    let login = data_encoding::BASE64.encode(login.as_bytes());
+    get_with(addr, path, &format!("Authorization: Basic {login}\r\n"))
+}
+
 /// Requests `GET path`.
 pub fn get(addr: &str, path: &str) -> Page {
     get_with(addr, path, "")

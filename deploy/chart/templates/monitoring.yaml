@@ -11,6 +11,11 @@ spec:
   podMetricsEndpoints:
     - port: metrics
       path: /metrics/server
+      {{- with .Values.monitoring.secret }}
+      basicAuth:
+        username: {name: {{ quote . }}, key: username}
+        password: {name: {{ quote . }}, key: password}
+      {{- end }}
       # The alert for a server that is down expects this job.
       relabelings:
         - {action: replace, targetLabel: job, replacement: larder}
