@@ -7,7 +7,7 @@ use crate::command::{
     self, Context, Found, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, freed_bytes,
     hand_back, queued, stored_bytes,
 };
-use crate::resp::{Args, Error, Reply};
+use crate::resp::{Args, Error, Output, Reply};
 use crate::server::{Call, Outcome, Queue, Server};
 use crate::spec::{Group, Spec};
 use crate::state::transactions::ledger::Slots;
@@ -17,10 +17,13 @@ use crate::store::{self, Keyspace};
 use smallvec::SmallVec;
 use std::collections::HashMap;
 
-/// The error for the rest of a transaction whose reply has become too large.
-const NOT_EXECUTED: Error = Error::new(
-    "ERR not executed, because the replies to the previous commands take more than 1 GB",
+/// Replaces a reply for which the reply to a transaction has no room.
+pub(super) const REPLY_DROPPED: Error = Error::new(
+    "ERR the replies of this transaction are larger than maxmemory-clients or 1 GB; its writes were executed",
 );
+
+/// A reply of up to this many bytes is kept however large the others of its transaction are.
+pub(super) const SHORT_BYTES_MAX: usize = 256;
 
 /// Locks the keys of a transaction and executes it, unless a watched key has changed. No shard may be locked yet.
 pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, owned: Queue) -> Outcome {
@@ -139,14 +142,17 @@ fn execute_each(
     reply.array(queue.commands.len());
     let mut start = Timestamp::now();
     for (found, args) in queued(queue) {
-        // A short queue may ask for a large value any number of times. SELECT and HELLO must be executed: on a
-        // coordinator's link, they also apply to the requests of other clients.
-        if reply.out.len() - first > REPEATED_BYTES_MAX && found.row.group != Group::Connection {
-            reply.error(&NOT_EXECUTED);
-            stats.error(NOT_EXECUTED.code());
+        // A short queue may ask for a large value any number of times. Only reads are left out then, since a transaction
+        // must run whole. Commands of the connection, such as the SELECT and HELLO of a coordinator, keep their replies.
+        let is_full =
+            reply.out.len() - first > REPEATED_BYTES_MAX && found.row.group != Group::Connection;
+        if is_full && found.row.has(flag::READONLY) && !found.row.has_effects() {
+            reply.error(&REPLY_DROPPED);
+            stats.error(REPLY_DROPPED.code());
             stats.rejected(found.id);
             continue;
         }
+        let earlier = is_full.then(|| std::mem::take(reply.out));
         cx.keyspace.db = cx.session.db();
         // The transaction was admitted as a whole, so none of its commands is refused any more, even if its result is
         // large, or if another worker or a queued CONFIG SET has reduced the available memory meanwhile. A script is
@@ -168,12 +174,21 @@ fn execute_each(
                 stats.error(error.code());
             }
         }
+        if let Some(earlier) = earlier {
+            let mut own = std::mem::replace(reply.out, earlier);
+            append_if_short(reply, &mut own);
+        }
         let end = Timestamp::now();
         cx.record(Some(stats), (found, args), end.ns_since(start), result.is_err());
         cx.server.show(cx.session, found.row, args);
         start = end;
     }
     hand_back(cx.session, reply, first);
+}
+
+/// Adds the reply of a command to that of a transaction which has no room left.
+pub(super) fn append_if_short(reply: &mut Reply<'_>, own: &mut Output) {
+    if own.len() <= SHORT_BYTES_MAX { reply.append(own) } else { reply.error(&REPLY_DROPPED) }
 }
 
 /// Makes room for what the commands of a transaction will write at most: their arguments, and how much a value may grow

@@ -70,25 +70,21 @@ fn a_reply_of_any_length_can_be_dropped() {
     assert!(refused.contains("larger than maxmemory-clients"), "{refused:.200}");
 }
 
-/// Previously, EXEC returned as much as a client asked for.
+/// The reply exceeds 1 GB with the eleventh command.
 #[test]
-fn a_transaction_does_not_return_a_large_value_any_number_of_times() {
+fn a_transaction_runs_whole_but_does_not_return_a_large_value_any_number_of_times() {
     let node = Server::node(&["--maxmemory-clients", "0"]);
     assert_eq!(node.conn().cmd("SETRANGE v 99999999 x"), Value::Int(100_000_000));
     let mut stream = TcpStream::connect(&node.addr).unwrap();
     stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
-    // A write is not executed either, so nothing is lost that the client has not got.
-    let request = format!("MULTI\r\n{}GETDEL v\r\nEXEC\r\n", "GETEX v\r\n".repeat(11));
+    let last =
+        "GET v\r\nGETDEL v\r\nINCR count\r\nEVAL \"return redis.call('incr', 'count')\" 0\r\n";
+    let request = format!("MULTI\r\n{}{last}EXEC\r\nQUIT\r\n", "GETEX v\r\n".repeat(11));
     stream.write_all(request.as_bytes()).unwrap();
-    let (mut buffer, mut tail, mut bytes) = (vec![0; 1 << 20], Vec::new(), 0);
-    let end = b" take more than 1 GB\r\n";
-    while !tail.ends_with(end) {
-        let read = stream.read(&mut buffer).expect("the last element is an error");
-        assert!(read > 0, "the node closed the connection");
-        bytes += read;
-        tail.extend_from_slice(&buffer[..read]);
-        tail.drain(..tail.len().saturating_sub(end.len()));
-    }
-    assert!((1_100_000_000..1_101_000_000).contains(&bytes), "{bytes}");
-    assert_eq!(node.conn().cmd("STRLEN v"), Value::Int(100_000_000));
+    let skipped = std::io::copy(&mut Read::take(&stream, 1_100_000_000), &mut std::io::sink());
+    assert_eq!(skipped.unwrap(), 1_100_000_000);
+    let rest = std::io::read_to_string(stream.take(1000)).unwrap();
+    let dropped = "-ERR the replies of this transaction are larger than maxmemory-clients or 1 GB; its writes were executed\r\n";
+    assert!(rest.ends_with(&format!("x\r\n{dropped}{dropped}:1\r\n:2\r\n+OK\r\n")), "{rest:?}");
+    assert_eq!(node.conn().cmd("EXISTS v"), Value::Int(0));
 }

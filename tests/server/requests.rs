@@ -234,3 +234,39 @@ fn three_servers_keep_no_part_of_a_script_that_a_shutdown_ends() {
     wait_for("the takeover", || !matches!(get(), Value::Error(_)));
     assert_eq!(get().text(), "whole");
 }
+
+/// Sends transactions that write before and after 1.1 GB of replies, to one key and then to a key of each server. The client
+/// does not get such a reply, but all writes must be executed.
+fn assert_huge_transactions_run_whole(server: &Server) {
+    use std::io::Write;
+    let mut conn = server.conn();
+    assert_eq!(conn.cmd("SETRANGE {a}large 9999999 x").int(), 10_000_000);
+    for (round, tags) in [&TAGS[..1], &TAGS[..]].into_iter().enumerate() {
+        let writes = String::from_iter(tags.iter().map(|tag| format!("INCR {tag}{round}\r\n")));
+        let script = format!("EVAL \"redis.call('incr', KEYS[1])\" 1 {{a}}{round}\r\n");
+        let reads = "GET {a}large\r\n".repeat(110);
+        let mut client = std::net::TcpStream::connect(&server.addr).unwrap();
+        write!(client, "MULTI\r\n{writes}{reads}{writes}{script}EXEC\r\n").unwrap();
+        wait_for("the transaction", || conn.cmd(&format!("EXISTS {{a}}{round}")).int() == 1);
+        for tag in tags {
+            let expected = if *tag == "{a}" { "3" } else { "2" };
+            assert_eq!(conn.cmd(&format!("GET {tag}{round}")).text(), expected, "{tag}{round}");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_with_a_huge_reply_runs_whole_on_a_lone_server() {
+    let site = Site::new();
+    assert_huge_transactions_run_whole(&site.alone("--dir d --maxmemory-clients 100mb"));
+}
+
+#[test]
+fn a_transaction_with_a_huge_reply_runs_whole_on_three_servers() {
+    let site = Site::new();
+    let servers = site.three("--maxmemory-clients 100mb");
+    for server in &servers {
+        assert_eq!(server.conn().cmd("FLUSHALL"), ok());
+        assert_huge_transactions_run_whole(server);
+    }
+}

@@ -4,7 +4,8 @@
 use crate::cluster::failover::records::REPLY_BYTES_MAX;
 use crate::command::{self, Action, Actor, Context, Found, REPEATED_BYTES_MAX, all, flag};
 use crate::feature::Feature;
-use crate::node::{blocking, transaction};
+use crate::node::blocking;
+use crate::node::transaction::{self, REPLY_DROPPED, SHORT_BYTES_MAX};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::server::Session;
 use crate::state::transactions::ledger::{Due, Step, UNKEPT, Work};
@@ -12,13 +13,6 @@ use crate::state::{NodeHandle, Tracking};
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{Classes, FillLease, FillStats, Keyspace, Store};
 use bytes::BytesMut;
-
-const TOO_LARGE: Error = Error::new(
-    "ERR the replies of this transaction are larger than maxmemory-clients or 1 GB; its writes were executed",
-);
-
-/// An outcome keeps a reply of up to this many bytes however large the others are.
-const SHORT_BYTES_MAX: usize = 256;
 
 /// Returns the command of a step, unless only its reply matters.
 pub(super) fn request(step: &Step) -> Option<(Found, Args<'_>)> {
@@ -175,7 +169,8 @@ pub(super) fn apply(
         match step.reply.take().or(output) {
             _ if !step.is_queued => {}
             Some(mut output) if has_room => reply.append(&mut output),
-            _ => reply.error(&TOO_LARGE),
+            Some(mut output) => transaction::append_if_short(reply, &mut output),
+            None => reply.error(&REPLY_DROPPED),
         }
         if let Some(outcome) = outcome.as_mut().filter(|_| step.is_queued) {
             outcome.add(reply.out, has_room.then_some(reply.out.len() - start));
