@@ -305,7 +305,10 @@ fn a_full_node_hands_its_slots_to_an_equal_one() {
         let flags = ["--maxmemory", "8mb", "--maxmemory-policy", policy];
         cluster.nodes.push(cluster.home.node(&[&join], &flags));
         cluster.wait_settled(2);
-        cluster_command(&["leave", &cluster.nodes[0].id, addr]);
+        let mut leave = vec!["leave", &cluster.nodes[0].id, addr];
+        // The keys fit so narrowly that the leader may expect evictions.
+        leave.extend((policy != "noeviction").then_some("--force"));
+        cluster_command(&leave);
         cluster.wait_settled(1);
         check(&mut cluster.conn(), count);
         check_node(&cluster.nodes[1].server);

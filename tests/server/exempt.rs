@@ -311,11 +311,13 @@ fn three_servers_keep_them_through_a_failover_a_leave_and_a_join() {
 
     let leave = format!("cluster leave @3 {}", site.addr(1));
     let refused = site.run(&leave);
-    assert!(refused.code == Some(1) && refused.err.contains("Raise its maxmemory"), "{refused:?}");
+    assert!(refused.code == Some(1) && refused.err.contains("keys would be lost"), "{refused:?}");
     let other = &mut first.conn();
     run(other, "SELECT 1");
     run(other, &format!("DEL{}", String::from_iter((1000..3000).map(|it| format!(" any{it}")))));
-    site.run(&leave).ok();
+    let refused = site.run(&leave);
+    assert!(refused.code == Some(1) && refused.err.contains("would be evicted"), "{refused:?}");
+    site.run(&format!("{leave} --force")).ok();
     assert_all_kept(1000);
     let _fourth = site.machine(4, flags).ready();
     assert_all_kept(1000);

@@ -375,7 +375,10 @@ fn removing_a_dead_machine_tells_what_does_not_fit() {
     );
     assert_eq!(conn.cmd("DBSIZE").int(), 5400);
     assert_eq!(conn.cmd("CONFIG SET maxmemory-policy allkeys-lru"), ok());
-    let output = site.run(&leave);
+    let refused = site.run(&leave);
+    assert!(refused.code == Some(1) && refused.err.contains("would be evicted"), "{refused:?}");
+    assert_eq!(conn.cmd("DBSIZE").int(), 5400);
+    let output = site.run(&format!("{leave} --force"));
     assert!(
         output.out.contains("keys were evicted") || output.out.contains("keys are lost"),
         "{}{}",
@@ -385,6 +388,45 @@ fn removing_a_dead_machine_tells_what_does_not_fit() {
     site.wait_status(1, |status| {
         machines(status) == [1, 2].map(|it| format!("{} up 1 1 1", site.addr(it)))
     });
+}
+
+/// Compression must not make full servers look as if they had room.
+#[test]
+fn a_machine_leaves_a_full_cache_only_by_force() {
+    for compression in ["no", "yes"] {
+        let site = Site::new();
+        let flags =
+            format!("--maxmemory 4mb --maxmemory-policy allkeys-lru --compression {compression}");
+        let [first, _second, mut third] = site.three(&flags);
+        let (mut conn, mut keys) = (first.conn(), 0..);
+        let is_full =
+            |number| !site.node(number, 0).cmd("INFO stats").text().contains("\nevicted_keys:0\r");
+        while ![1, 2, 3].into_iter().all(is_full) {
+            let field = |at| format!(",measurement_{at}_of_the_day:{}", fastrand::u32(..100_000));
+            let pair = |key| format!(" r:{key} {}", String::from_iter((0..20).map(field)));
+            assert_eq!(
+                conn.cmd(&format!("MSET{}", String::from_iter(keys.by_ref().take(200).map(pair)))),
+                ok()
+            );
+        }
+        let leave = format!("cluster leave @3 {}", first.addr);
+        let refused = site.run(&leave);
+        assert_eq!(refused.code, Some(1), "{refused:?}");
+        for words in ["keys would be evicted", "Raise its maxmemory", "--force"] {
+            assert!(refused.err.contains(words), "{refused:?}");
+        }
+        let own = format!("LARDER LEAVE {}:{}", site.host(3), PORT + 11_000);
+        assert!(site.node(3, 0).cmd(&own).text().contains("ask a coordinator"));
+        site.wait_even(&[1, 2, 3]);
+
+        let forced = site.run(&format!("{leave} --force"));
+        assert!(
+            forced.out.contains("keys were evicted") || forced.out.contains("keys are lost"),
+            "{forced:?}"
+        );
+        third.wait_exit();
+        site.wait_even(&[1, 2]);
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `LARDER LEAVE`: makes a node give its slots to others and stop, unless keys would be lost.
+//! `LARDER LEAVE`: makes a node give its slots to others and stop, unless keys would be lost or evicted.
 //!
 //! In a cluster the authority decides, which knows all nodes that are leaving (`coordinator/commands/leaving.rs`).
 
@@ -28,6 +28,11 @@ const TOO_FEW_MACHINES: Error = Error::new(
      maxmemory",
 );
 
+const MACHINES_WOULD_EVICT: Error = Error::new(
+    "ERR the other machines have no room for its share: keys would be evicted. Add a machine first, or raise maxmemory; \
+     FORCE (--force) accepts the eviction",
+);
+
 /// The eviction policy that keeps all keys.
 const NOEVICTION: &str = "noeviction";
 
@@ -46,7 +51,11 @@ impl Memory {
     /// Adds the report of a node.
     pub(crate) fn add(&mut self, id: NodeId, report: Statistics) {
         let Statistics { mut cache, compression, exempt, disk, .. } = report;
-        cache.used_bytes = compression.least(cache.used_bytes);
+        // If the estimate is too low, a node that evicts nothing still refuses the keys, but any other evicts some.
+        cache.used_bytes = match evicts(&cache) {
+            true => cache.used_bytes.saturating_sub(compression.possible_bytes),
+            false => compression.least(cache.used_bytes),
+        };
         let of_exempt = Cache {
             keys: exempt.keys,
             used_bytes: exempt.bytes,
@@ -56,12 +65,15 @@ impl Memory {
         };
         self.exempt.insert(id, of_exempt);
         cache.used_bytes = cache.used_bytes.saturating_add(disk.values_bytes);
+        if cache.max_bytes > 0 {
+            cache.max_bytes = cache.max_bytes.saturating_add(disk.capacity_bytes);
+        }
         self.all.insert(id, cache);
     }
 
-    /// Returns a node that has no room for the keys that it would have to keep.
+    /// Returns a node that has no room for the keys that it would get, if possible one that cannot evict others for them.
     fn without_room(&self, leaving: &BTreeSet<NodeId>) -> Option<Full> {
-        without_room(&self.all, leaving).or_else(|| without_room(&self.exempt, leaving))
+        without_room(&self.exempt, leaving).or_else(|| without_room(&self.all, leaving))
     }
 }
 
@@ -72,7 +84,7 @@ pub(crate) fn leave(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let is_forced = is_forced(args)?;
-    if !is_forced && cx.server.member().is_some() && keeps_keys(cx) {
+    if !is_forced && cx.server.member().is_some() && has_keys(cx) {
         return Err(Error::new(
             "ERR a node does not know whether the others have room for its keys: ask a coordinator. FORCE (--force) \
              removes it anyway",
@@ -83,12 +95,13 @@ pub(crate) fn leave(
     Ok(())
 }
 
-/// Returns whether this node has keys that it never evicts.
-fn keeps_keys(cx: &Context<'_, '_>) -> bool {
+fn has_keys(cx: &Context<'_, '_>) -> bool {
     let Some(store) = &cx.server.store else { return false };
-    let databases = store.lock_none(0, cx.now()).databases();
-    store.budget.policy().name() == NOEVICTION && databases.iter().any(|db| db.keys > 0)
-        || store.budget.exempt() > 0
+    store.lock_none(0, cx.now()).databases().iter().any(|db| db.keys > 0)
+}
+
+fn evicts(cache: &Cache) -> bool {
+    cache.policy != NOEVICTION
 }
 
 fn is_forced(args: Args<'_>) -> Result<bool, Error> {
@@ -100,16 +113,31 @@ fn is_forced(args: Args<'_>) -> Result<bool, Error> {
 }
 
 /// Returns whether the authority has to decide on this request: FORCE removes any node, and while no slot can move,
-/// only a node without slots can leave.
+/// only a node without slots can leave. FORCE does not remove every server that is gone.
 pub(crate) fn needs_authority(cluster: &ClusterHandle, args: Args<'_>) -> bool {
-    is_forced(args) == Ok(false) && obstacle(cluster, &cluster.cluster_view()).is_none()
+    is_forced(args).is_ok_and(|is_forced| !is_forced || is_gone(&cluster.machines(), args.at(2)))
+        && obstacle(cluster, &cluster.cluster_view()).is_none()
+}
+
+/// Returns whether this is the address of a server that is down.
+fn is_gone(machines: &[Machine], name: &[u8]) -> bool {
+    machines.iter().any(|it| it.is_server && it.state == "down" && it.address.as_bytes() == name)
+}
+
+/// Returns the nodes of which one has to give its slots up when a server is gone for good: those of the servers with
+/// several primaries. There are none if a server without a primary, such as a replacement, can take one over.
+fn surplus_candidates(machines: &[Machine]) -> impl Iterator<Item = &String> {
+    let servers = move || machines.iter().filter(|it| it.is_server);
+    let extra: usize = servers().map(|it| usize::from(it.owners.saturating_sub(1))).sum();
+    let vacant = servers().filter(|it| it.state == "up" && it.owners == 0).count();
+    servers().filter(move |it| extra > vacant && it.owners > 1).flat_map(|it| &it.nodes)
 }
 
 /// Makes a node leave. `memory` says how much memory the nodes use; only the authority knows that.
 ///
 /// # Errors
 ///
-/// There is no such node, or keys would be lost and the request has no FORCE.
+/// There is no such node, or keys would be lost or evicted and the request has no FORCE.
 pub(crate) fn remove_node(
     server: &Server,
     args: Args<'_>,
@@ -124,17 +152,17 @@ pub(crate) fn remove_node(
         return Err(Error::new("ERR no node can leave while the cluster stops or starts"));
     }
     let name = String::from_utf8_lossy(args.at(2));
-    let is_gone = |it: &Machine| it.is_server && it.state == "down" && it.address == name;
     let machines = cluster.machines();
-    if machines.iter().any(is_gone) {
-        let crowded =
-            machines.iter().filter(|it| it.is_server && it.owners > 1).flat_map(|it| &it.nodes);
-        for id in crowded.filter_map(|node| find_node(&view, node).ok()) {
+    if is_gone(&machines, args.at(2)) {
+        for id in surplus_candidates(&machines).filter_map(|node| find_node(&view, node).ok()) {
             if let Some(reason) = obstacle(cluster, &view) {
                 return Err(Error::from(format!("TRYAGAIN no slot can move now: {reason}")));
             }
-            if memory.ok_or(UNDECIDED)?.without_room(&[id].into()).is_some() {
-                return Err(TOO_FEW_MACHINES);
+            match memory.ok_or(UNDECIDED)?.without_room(&[id].into()) {
+                // The slots would stay where they are, even with FORCE.
+                Some(full) if !full.evicts => return Err(TOO_FEW_MACHINES),
+                Some(_) if !is_forced => return Err(MACHINES_WOULD_EVICT),
+                _ => {}
             }
         }
         cluster.send(Errand::Shrink(name.into_owned()));
@@ -212,21 +240,27 @@ struct Full {
     part: u64,
     /// Its free memory, in bytes.
     free: u64,
+    /// Whether it would evict keys to make room.
+    evicts: bool,
 }
 
 impl Full {
     fn refusal(&self, view: &ClusterView) -> Error {
         let address = view.table.member(self.id).map_or("a node", |member| &member.address);
         let (part, free) = (format_size(self.part), format_size(self.free));
+        let effect = match self.evicts {
+            true => ": keys would be evicted",
+            false => ", and evicts none of them: keys would be lost",
+        };
         Error::from(format!(
-            "ERR {address} would get keys of {part}, but has room for {free}, and evicts none of them: keys would be lost. Raise its \
+            "ERR {address} would get keys of {part}, but has room for {free}{effect}. Raise its \
              maxmemory, or add a node and wait until it has its slots; FORCE (--force) removes the node anyway"
         ))
     }
 }
 
-/// Returns a node that has no room for its part of the keys of those that are `leaving`, unless the others have room
-/// for the rest. The parts are in proportion to the limits.
+/// Returns a node that has no room for its part of the keys of those that are `leaving`. The parts are in proportion to
+/// the limits. A node that evicts takes its whole part. Any other refuses the rest, which is fine if others have room.
 fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
     let others = || caches.iter().filter(|(id, _)| !leaving.contains(id));
     let leavers = caches.iter().filter(|(id, cache)| cache.keys > 0 && leaving.contains(id));
@@ -236,15 +270,13 @@ fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
         0 => u64::MAX,
         limit => limit.saturating_sub(cache.used_bytes),
     };
-    if others().map(|(_, cache)| u128::from(free(cache))).sum::<u128>() >= used {
-        return None;
-    }
-    let may_be_full = |cache: &Cache| cache.policy == NOEVICTION && cache.max_bytes > 0;
-    let mut full = others().filter(|(_, cache)| may_be_full(cache)).map(|(&id, cache)| {
+    let fits_in_all = others().map(|(_, cache)| u128::from(free(cache))).sum::<u128>() >= used;
+    let may_be_full = |cache: &Cache| cache.max_bytes > 0 && (evicts(cache) || !fits_in_all);
+    let full = others().filter(|(_, cache)| may_be_full(cache)).map(|(&id, cache)| {
         let part = (used * u128::from(cache.max_bytes) / total) as u64;
-        Full { id, part, free: free(cache) }
+        Full { id, part, free: free(cache), evicts: evicts(cache) }
     });
-    full.find(|full| full.part > full.free)
+    full.filter(|full| full.part > full.free).min_by_key(|full| full.evicts)
 }
 
 /// Finds the one node of this name for which slots may wait: an owner that is down, or its standby.
@@ -324,12 +356,18 @@ mod tests {
         assert!(!fits(80, [(61, "noeviction"), (60, "noeviction")]), "one byte is missing");
         assert!(!fits(80, [(60, "noeviction"), (80, "noeviction")]));
         assert!(fits(80, [(0, "noeviction"), (80, "noeviction")]), "one takes the rest");
-        assert!(fits(80, [(60, "noeviction"), (80, "allkeys-lru")]));
+        assert!(fits(80, [(60, "allkeys-lru"), (60, "allkeys-lru")]));
+        assert!(!fits(80, [(60, "noeviction"), (80, "allkeys-lru")]));
+        assert!(!fits(80, [(0, "allkeys-lru"), (80, "allkeys-lru")]), "one evicts for its part");
         assert!(!fits(80, [(80, "noeviction"), (60, "allkeys-lru")]));
         let caches: Caches = (1..=3).map(|n| (id(n), cache(40, "noeviction"))).collect();
         assert_eq!(without_room(&caches, &[id(1)].into()), None);
         let both = without_room(&caches, &[id(1), id(2)].into());
-        assert_eq!(both, Some(Full { id: id(3), part: 80, free: 60 }), "another one is leaving");
+        assert_eq!(
+            both,
+            Some(Full { id: id(3), part: 80, free: 60, evicts: false }),
+            "another one is leaving"
+        );
         assert_eq!(without_room(&caches, &caches.keys().copied().collect()), None, "none stays");
         // A node without a limit has room for all.
         let limited = Cache { max_bytes: 1 << 30, ..cache((1 << 30) - 10, "noeviction") };
@@ -337,5 +375,22 @@ mod tests {
         let caches = [(id(1), cache(80, "noeviction")), (id(2), unlimited), (id(3), limited)];
         let full = without_room(&caches.into(), &[id(1)].into());
         assert_eq!(full, None);
+    }
+
+    #[test]
+    fn no_primary_is_given_up_if_a_replacement_can_take_it() {
+        let candidates = |servers: &[(&str, u16)]| {
+            let server = |&(state, owners): &(&str, u16)| Machine {
+                is_server: true,
+                state: state.to_owned(),
+                owners,
+                nodes: vec![String::new(); 2],
+                ..Machine::default()
+            };
+            surplus_candidates(&Vec::from_iter(servers.iter().map(server))).count()
+        };
+        assert_eq!(candidates(&[("up", 2), ("up", 1), ("down", 0)]), 2);
+        assert_eq!(candidates(&[("up", 2), ("up", 1), ("down", 0), ("up", 0)]), 0);
+        assert_eq!(candidates(&[("up", 2), ("up", 2), ("down", 0), ("up", 0)]), 4);
     }
 }

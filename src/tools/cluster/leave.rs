@@ -86,7 +86,7 @@ pub(crate) fn run(
             return leave_node(options, node, wait, force);
         };
         ensure!(wait, "the nodes of a machine leave one after the other: remove --no-wait");
-        machines::leave(options, (machine, &before), |options, node| {
+        machines::leave(options, (machine, &before), force, |options, node| {
             leave_node(options, node, true, force)
         })
     }))

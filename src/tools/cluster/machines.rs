@@ -72,6 +72,7 @@ pub(crate) fn find<'a>(machines: &'a [Machine], name: &str) -> Option<&'a Machin
 pub(crate) fn leave(
     options: &ClientOptions,
     (machine, before): (&Machine, &Description),
+    force: bool,
     leave_node: impl Fn(&ClientOptions, &str) -> Result<bool>,
 ) -> Result<bool> {
     let is_other =
@@ -106,7 +107,7 @@ pub(crate) fn leave(
         }
     }
     if before.machines.iter().any(|it| is_other(&it)) {
-        is_whole &= shrink(options, machine)?;
+        is_whole &= shrink(options, machine, force)?;
         remove_voter(options, machine)?;
     }
     print_line(if is_whole {
@@ -157,8 +158,8 @@ fn server_to_start(machines: &[Machine]) -> Option<String> {
 }
 
 /// Has the cluster forget a server that is down, and waits until it has one owner less, if it has one too many. Returns
-/// whether all keys are kept.
-fn shrink(options: &ClientOptions, machine: &Machine) -> Result<bool> {
+/// whether all keys are kept. `force` accepts that the remaining owners evict keys.
+fn shrink(options: &ClientOptions, machine: &Machine, force: bool) -> Result<bool> {
     let (mut connection, mut progress) =
         (Connection::open(options)?, Progress::new("of a primary's keys copied"));
     let nodes = node_reports(&mut connection);
@@ -179,7 +180,12 @@ fn shrink(options: &ClientOptions, machine: &Machine) -> Result<bool> {
             return Ok(losses.keys == 0);
         }
         if listed.is_some() && (is_shown || is_surplus && !is_draining) {
-            match ask(&mut connection, &["LARDER", "LEAVE", &machine.address]) {
+            let mut reply = ask(&mut connection, &["LARDER", "LEAVE", &machine.address]);
+            // FORCE comes second, since earlier releases refuse it here, and evict without it.
+            if force && reply.is_err() {
+                reply = ask(&mut connection, &["LARDER", "LEAVE", &machine.address, "FORCE"]);
+            }
+            match reply {
                 Ok(_) => _ = owners_when_accepted.get_or_insert(overview.nodes.len()),
                 // The machine may just have been forgotten, or a leader is being elected.
                 Err(error)

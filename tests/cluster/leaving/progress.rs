@@ -65,7 +65,10 @@ fn large_slots_go_to_the_node_that_has_room() {
         let lists = [(&keys[0][0], 5), (&keys[0][19], 5), (&keys[1][0], 16)];
         let lists = lists.map(|(key, megabytes)| (format!("{{{key}}}:list"), megabytes));
         lists.iter().for_each(|(name, megabytes)| store_list(&cluster, name, *megabytes));
-        cluster_command(&["leave", &cluster.nodes[0].id, &cluster.authority().server.addr]);
+        let mut leave = vec!["leave", &cluster.nodes[0].id, &cluster.authority().server.addr];
+        // The leader knows no sizes of slots, so it expects that the fuller node would evict keys.
+        leave.extend((policy != "noeviction").then_some("--force"));
+        cluster_command(&leave);
         assert!(cluster.nodes[0].server.wait_exit().success());
         cluster.wait_settled(2);
         for (name, megabytes) in lists {
