@@ -12,7 +12,7 @@ pub(crate) mod outcome;
 pub(crate) mod paint;
 pub(crate) mod progress;
 mod prompt;
-mod quote;
+pub(crate) mod quote;
 pub(crate) mod reply;
 pub(crate) mod socket;
 pub(crate) mod standbys;

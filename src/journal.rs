@@ -14,6 +14,7 @@ mod receiver;
 mod record;
 mod rounds;
 
+pub(crate) use queue::{BYTES_MAX, pause_for};
 pub(crate) use reader::{Backlog, Overflow, Reader, STALE_MS};
 pub(crate) use receiver::{Applied, Receiver, shifted};
 pub(crate) use record::{Damaged, Edit, Key, Metadata, Record, Records};

@@ -32,6 +32,7 @@ mod key_sample;
 mod keyspace;
 mod large;
 mod meta;
+mod moment;
 mod names;
 mod object;
 mod partition;
@@ -78,12 +79,14 @@ pub use key_sample::KeySample;
 pub(crate) use keyspace::{Glimpse, KeyVisitor, Patch, Stored, UndoLog};
 pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
 pub(crate) use large::allocated;
+pub(crate) use moment::Moment;
 pub(crate) use names::{Affected, Bulk, Names};
 pub(crate) use object::AnyObject;
 pub use partition::{DATABASES, SHARDS};
 pub(crate) use partition::{DATABASES_MAX, DbSet, databases};
 use shard::Common;
 pub use shard::{DbStats, PrefetchStage, Shard, ShardStats};
+pub(crate) use shard::{Former, Preserver};
 pub use sweep::{ScanCursor, Sweep};
 pub(crate) use tier::room::Occupancy;
 pub(crate) use tier::{Tier, TierCounters, TierSettings};
@@ -131,7 +134,7 @@ pub struct Store {
     pool: Arc<Pool>,
     reclaim: Mutex<Reclaim>,
     reaper: Reaper,
-    /// The number of the journal's readers.
+    /// The number of the journal's readers, and of moments.
     feeds: AtomicUsize,
     pub(crate) is_defragmenting: AtomicBool,
     pub(crate) fills: Fills,

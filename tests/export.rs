@@ -16,14 +16,14 @@ const LIBRARY: &[u8] = b"#!lua name=lib\nredis.register_function('seven', functi
 const DEADLINE: i64 = 4_102_444_800_123;
 
 /// A directory for the file `dump.rdb`.
-struct Folder(tempfile::TempDir);
+pub struct Folder(tempfile::TempDir);
 
 impl Folder {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Folder(tempfile::tempdir().unwrap())
     }
 
-    fn file(&self) -> PathBuf {
+    pub fn file(&self) -> PathBuf {
         self.0.path().join("dump.rdb")
     }
 
@@ -37,19 +37,19 @@ impl Folder {
 
     /// Returns all that it prints.
     #[track_caller]
-    fn export(&self, addr: &str, flags: &[&str], code: i32) -> String {
+    pub fn export(&self, addr: &str, flags: &[&str], code: i32) -> String {
         printed(&self.command(addr, flags).output().unwrap(), code)
     }
 
     #[track_caller]
-    fn redis_cli(&self, server: &Server, flag: &str, code: i32) -> String {
+    pub fn redis_cli(&self, server: &Server, flag: &str, code: i32) -> String {
         let mut command = Command::new("redis-cli");
         command.args(["-h", &server.host, "-p", &server.port.to_string(), flag]).arg(self.file());
         printed(&command.output().unwrap(), code)
     }
 
     /// Starts a redis-server with the file. It refuses one that has a key twice, or a wrong checksum.
-    fn load(&self) -> Server {
+    pub fn load(&self) -> Server {
         Server::redis(&["--dir", self.0.path().to_str().unwrap(), "--sanitize-dump-payload", "yes"])
     }
 }
@@ -61,13 +61,13 @@ fn printed(output: &Output, code: i32) -> String {
 }
 
 /// A client of SYNC that has read only the first line.
-struct Stalled {
+pub struct Stalled {
     stream: TcpStream,
     mark: Vec<u8>,
 }
 
 impl Stalled {
-    fn begin(server: &Server) -> Self {
+    pub fn begin(server: &Server) -> Self {
         let mut stream = TcpStream::connect(&server.addr).unwrap();
         socket2::SockRef::from(&stream).set_recv_buffer_size(256 << 10).unwrap();
         stream.set_read_timeout(Some(EVENTUALLY)).unwrap();
@@ -79,7 +79,7 @@ impl Stalled {
     }
 
     /// Returns the file, if it is complete.
-    fn finish(mut self) -> Option<Folder> {
+    pub fn finish(mut self) -> Option<Folder> {
         let (mut bytes, folder) = (Vec::new(), Folder::new());
         self.stream.read_to_end(&mut bytes).unwrap();
         std::fs::write(folder.file(), bytes.strip_suffix(&self.mark[..])?).unwrap();
@@ -88,7 +88,7 @@ impl Stalled {
 }
 
 /// Stores 40 MB: more than the sockets between a node and a client hold.
-fn add_ballast(conn: &mut Conn, prefix: &str) {
+pub fn add_ballast(conn: &mut Conn, prefix: &str) {
     run_all(conn, (0..400).map(|n| format!("SETRANGE {prefix}:{n} 100000 {n}")));
 }
 
@@ -204,17 +204,14 @@ fn fields_with_a_ttl_need_a_choice() {
 }
 
 #[test]
-fn a_field_that_gets_a_ttl_meanwhile_fails_it() {
+fn a_flush_of_all_keys_fails_it() {
     let node = Server::node(&[]);
     let mut conn = node.conn();
     add_ballast(&mut conn, "k");
     let stalled = Stalled::begin(&node);
-    run_all(
-        &mut conn,
-        ["SELECT 1", "HSETEX late EX 999 FIELDS 1 a 1"].map(str::to_owned).into_iter(),
-    );
+    assert_eq!(conn.cmd("FLUSHALL"), ok());
     assert!(stalled.finish().is_none());
-    wait_for("the key is logged", || node.stderr().contains("the hash \"late\""));
+    node.wait_logged(&["export failed", "flushed"]);
 }
 
 #[test]
@@ -287,6 +284,12 @@ fn only_a_complete_file_replaces_the_old_one() {
     let said = folder.export(addr, &login, 1);
     assert!(said.contains(&format!("cannot export the node {}", nodes[1].addr)), "{said}");
     assert_eq!((folder.files(), std::fs::read(folder.file()).unwrap()), (1, b"old".into()));
+}
+
+#[test]
+fn a_coordinator_of_an_earlier_release_gets_no_keys() {
+    let reply = Server::node(&[]).conn().cmd("LARDER EXPORT refuse FEED");
+    assert!(matches!(&reply, Value::Error(it) if it.contains("upgrade all servers")), "{reply:?}");
 }
 
 #[test]

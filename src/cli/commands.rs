@@ -393,8 +393,8 @@ fn export() -> Command {
         .about("Save all keys and functions as an RDB file that Redis and Valkey load")
         .after_help(
             "Examples:\n  larder export 127.0.0.1:6379 dump.rdb\n  larder export 127.0.0.1:6379 dump.rdb --field-ttls \
-             valkey\n\nA coordinator exports its whole cluster, a node its own keys. Clients may go on writing: each key is \
-             saved as of some moment during the export.\n\nExit code:\n  0  the file is complete\n  1  the export has \
+             valkey\n\nA coordinator exports its whole cluster, a node its own keys. Clients may go on writing: the file \
+             has the keys as of one moment. The commands that create the search indexes go to FILE.indexes.\n\nExit code:\n  0  the file is complete\n  1  the export has \
              failed; an existing file is unchanged\n  2  the command line is wrong",
         )
         .allow_missing_positional(true)

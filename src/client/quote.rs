@@ -3,7 +3,7 @@
 /// Returns the arguments of a line: plain words, `"..."` with the escapes ` \r \t \a \b \xHH \" \\`, and `'...'` with
 /// only the escape `\'`. Returns `None` if a quote is not closed, or is closed in the middle of a word: guessing could
 /// write a wrong value.
-pub(super) fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+pub(crate) fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii();
     while !rest.is_empty() {

@@ -15,6 +15,10 @@ const NEEDS_MARK: Error = Error::new(
     "ERR the length of the file is not known in advance: send REPLCONF capa eof before SYNC",
 );
 
+const NO_MOMENT: Error = Error::new(
+    "ERR the coordinator runs an earlier release, whose export would not be of one moment: upgrade all servers first",
+);
+
 const HAS_USERS: Error =
     Error::new("NOPERM a backup has all users, so it also needs the permission for ACL LIST");
 
@@ -55,6 +59,9 @@ pub(crate) struct Exported {
     pub(crate) fields_with_ttl: u64,
     pub(crate) databases: u64,
     pub(crate) libraries: u64,
+    /// The FT.CREATE command of each search index, as a line for redis-cli.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) indexes: Vec<String>,
     pub(crate) field_ttls: String,
     pub(crate) stream_format: String,
     /// The number of slots of a node that has only a part of its cluster's keys.
@@ -81,7 +88,7 @@ impl Export {
         let field_ttls = server.config.choice_of(Setting::ExportFieldTtls);
         let mut dialect = Dialect { field_ttls, streams: stream_format(server) };
         let mut words = args.from(args.len().min(2));
-        let mut is_backup = false;
+        let (mut is_backup, mut has_moment) = (false, false);
         while let Some(word) = words.next() {
             if word.eq_ignore_ascii_case(b"BACKUP") {
                 is_backup = session.user.may_run_named("acl|list");
@@ -92,9 +99,14 @@ impl Export {
             } else if word.eq_ignore_ascii_case(b"FEED") && server.store.is_some() {
                 // A coordinator names the format of streams only if it has one, as earlier releases do not know that.
                 (framing, dialect.streams) = (Framing::Feed, StreamFormat::Refuse);
+            } else if word.eq_ignore_ascii_case(b"MOMENT") && framing == Framing::Feed {
+                has_moment = true;
             } else {
                 dialect.field_ttls = FieldTtls::named(word).ok_or(Error::SYNTAX)?;
             }
+        }
+        if framing == Framing::Feed && !is_backup && !has_moment {
+            return Err(NO_MOMENT);
         }
         Ok(Export {
             framing,

@@ -32,6 +32,10 @@ const DEADLINE_S: u8 = 253;
 pub(super) const DATABASE: u8 = 254;
 pub(crate) const END: u8 = 255;
 
+/// Names the field of a [`Record::SearchIndex`]. Redis and Valkey log a field whose name begins with `%`, and need no
+/// module for that.
+pub(super) const SEARCH_INDEX: &[u8] = b"%search-index";
+
 /// The version and the checksum of a payload.
 const FOOTER_BYTES: usize = 10;
 /// The first version with a checksum.
@@ -47,6 +51,8 @@ pub(crate) enum Record {
     Blessed,
     /// The code of a library of functions.
     Library(Vec<u8>),
+    /// The FT.CREATE command of an index that Larder has exported, as a line for redis-cli.
+    SearchIndex(Vec<u8>),
     /// Data of the module with this name that belongs to no key.
     Module(String),
     /// When the file was begun, in milliseconds since 1970, rounded down to a second.
@@ -242,6 +248,7 @@ impl<R: Peek> Reader<R> {
                     return Ok(Some(match (&name[..], crate::resp::parse_int(&value)) {
                         (b"ctime", Some(s @ 0..)) => Record::Time(s.saturating_mul(1000) as u64),
                         (b"repl-stream-db", Some(db @ 0..)) => Record::Selected(db as u64),
+                        (SEARCH_INDEX, _) => Record::SearchIndex(value),
                         (b"valkey-ver", _) => Record::Origin(Origin::Valkey),
                         (b"redis-ver", _) => {
                             Record::Origin(Origin::of_redis(&value).unwrap_or_default())

@@ -1,7 +1,7 @@
 //! Writes the parts of an RDB file.
 
 pub(crate) use super::rdb::END;
-use super::rdb::{DATABASE, DEADLINE_MS, FIELD, FREQUENCY, IDLE};
+use super::rdb::{DATABASE, DEADLINE_MS, FIELD, FREQUENCY, IDLE, SEARCH_INDEX};
 use super::scalars::{number, string};
 use super::{CRC, Frozen, OwnedValue, StreamFormat, kind, streams, write};
 use crate::collections::hash::Entry;
@@ -58,10 +58,11 @@ pub(crate) fn checksum() -> Checksum {
     CRC.digest()
 }
 
-/// Returns the beginning of a file, with its libraries of functions.
+/// Returns the beginning of a file, with the commands that create its search indexes, and its libraries of functions.
 pub(crate) fn header<'a>(
     field_ttls: FieldTtls,
     unix_s: u64,
+    indexes: &[String],
     libraries: impl Iterator<Item = &'a [u8]>,
 ) -> Vec<u8> {
     let mut out = Vec::from(match field_ttls {
@@ -69,9 +70,12 @@ pub(crate) fn header<'a>(
         FieldTtls::Redis => "REDIS0012",
         FieldTtls::Valkey => "VALKEY080",
     });
-    for (name, value) in [("redis-ver", REDIS_VERSION), ("ctime", &unix_s.to_string())] {
+    let ctime = unix_s.to_string();
+    let fields = [(&b"redis-ver"[..], REDIS_VERSION), (b"ctime", &ctime)];
+    let indexes = indexes.iter().map(|command| (SEARCH_INDEX, command.as_str()));
+    for (name, value) in fields.into_iter().chain(indexes) {
         out.push(FIELD);
-        string(&mut out, name.as_bytes());
+        string(&mut out, name);
         string(&mut out, value.as_bytes());
     }
     for code in libraries {

@@ -22,12 +22,22 @@ const LAG_BYTES: usize = 8 << 20;
 /// ... but at most this long, since a coordinator's link also has requests for other keys.
 const PAUSE_MAX_US: u64 = 200_000;
 /// Maximum memory of the waiting records.
-pub(super) const BYTES_MAX: usize = 256 << 20;
+pub(crate) const BYTES_MAX: usize = 256 << 20;
 /// A shard updates the totals when its records have changed by this many bytes.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
 
 /// Uses of keys are dropped while more bytes of records wait in their shard.
 const USES_BYTES_MAX: usize = 512 << 10;
+
+/// Returns how long a writer pauses while so many bytes of changes wait for a reader that asks for at least `brake_us`.
+#[inline]
+pub(crate) fn pause_for(bytes: usize, brake_us: u64) -> Duration {
+    let excess_mb = bytes.saturating_sub(LAG_BYTES) >> 20;
+    match (1000 * excess_mb as u64).max(brake_us) {
+        0 => Duration::ZERO,
+        us => Duration::from_micros(us.min(PAUSE_MAX_US)),
+    }
+}
 
 /// The records since the reader last took them.
 #[derive(Default)]
@@ -200,11 +210,10 @@ impl Recorder for Queue {
         {
             self.count(shard);
         }
-        let excess_mb = self.totals.changed.load(Relaxed).saturating_sub(LAG_BYTES) >> 20;
-        match (1000 * excess_mb as u64).max(self.brake_us.load(Relaxed)) {
-            us if us == 0 || is_unread => Duration::ZERO,
-            us => Duration::from_micros(us.min(PAUSE_MAX_US)),
+        if is_unread {
+            return Duration::ZERO;
         }
+        pause_for(self.totals.changed.load(Relaxed), self.brake_us.load(Relaxed))
     }
 
     fn wants_uses(&self) -> bool {

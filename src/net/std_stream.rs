@@ -1,7 +1,6 @@
 //! A connection without a runtime: a new one, one that changes its worker, or one of a thread that may block.
 
 use super::tls::Session;
-use rustix::net::{RecvFlags, recv};
 use socket2::SockRef;
 use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::AsRawFd;
@@ -38,16 +37,6 @@ impl StdStream {
         socket.set_read_timeout(Some(limit))?;
         socket.set_write_timeout(Some(limit))?;
         Ok(self)
-    }
-
-    /// Reads the available bytes of a blocking socket without removing them. Does not wait.
-    pub(crate) fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        let StdStream::Tls(session) = self else {
-            return Ok(recv(&*self.options(), buffer, RecvFlags::PEEK | RecvFlags::DONTWAIT)?.0);
-        };
-        session.socket.set_nonblocking(true)?;
-        let seen = session.peek(buffer);
-        session.socket.set_nonblocking(false).and(seen)
     }
 
     /// Writes and flushes.

@@ -189,6 +189,10 @@ fn load(node: &NodeHandle, read: impl FnOnce(Take<'_>) -> Result<()>) -> Result<
             Record::Module(name) if search::RDB_MODULES.contains(&name.as_str()) => {
                 tracing::warn!("{}", search::NOT_IN_FILES)
             }
+            Record::SearchIndex(command) => tracing::warn!(
+                command = ?String::from_utf8_lossy(&command),
+                "a start creates no search index of the file: run this command, or use `larder import`"
+            ),
             Record::Blessed => tracing::warn!("{BLESSED}"),
             Record::Module(name) => bail!("it has data of the module {name}"),
             Record::Time(_) | Record::Selected(_) | Record::Origin(_) | Record::Preamble { .. } => {

@@ -38,6 +38,20 @@ pub(crate) struct Definition {
 pub(crate) type Definitions = Vec<Definition>;
 
 impl Definition {
+    /// Returns the command that creates the index, as a line for redis-cli.
+    pub(crate) fn command(&self) -> String {
+        let mut line = Vec::from("FT.CREATE");
+        for word in std::iter::once(&self.name).chain(&self.arguments) {
+            line.push(b' ');
+            let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"'".contains(&byte);
+            match !word.is_empty() && word.bytes().all(is_plain) {
+                true => line.extend_from_slice(word.as_bytes()),
+                false => crate::resp::quote(&mut line, word.as_bytes()),
+            }
+        }
+        String::from_utf8_lossy(&line).into_owned()
+    }
+
     /// Returns what a request of FT.CREATE asks for. [`Schema::parse`] checks the arguments.
     pub(crate) fn new(args: Args<'_>) -> Result<Self, Error> {
         if args.payload_len() + args.len() > DEFINITIONS_BYTES_MAX {

@@ -1,23 +1,24 @@
 //! Sends all keys to a client as an RDB file, for SYNC and `LARDER EXPORT`, or as a backup (`backup`).
 //!
-//! The connection leaves its worker for a thread of its own, which blocks while the client does not read. A node walks
-//! its store there (`keys`). A coordinator has the nodes do so, in the order of slots, and passes on their records
-//! (`feed`, `coordinator/commands/export.rs`).
+//! The connection leaves its worker for a thread of its own, which blocks while the client does not read. Each node
+//! contributes its keys as they were at one moment, which is the same for all (`share`, `keys`). A coordinator passes on
+//! their records (`feed`, `coordinator/commands/export.rs`).
 
-pub(crate) mod backup;
+mod backup;
 pub(crate) mod feed;
 mod file;
 mod keys;
 pub(super) mod outlet;
+mod share;
 
-pub(crate) use backup::Sources;
-pub(crate) use file::{Census, File, Key, PATIENCE, RETRY_PAUSE, Sink, Source};
+pub(crate) use share::{Remote, Sources};
 
 use crate::command::{Export, Framing};
 use crate::net::Stream;
 use crate::resp::{Args, Error};
 use crate::state::{Server, Session};
 use anyhow::Result;
+use file::File;
 use keys::OwnKeys;
 use outlet::Outlet;
 use std::sync::Arc;
@@ -72,18 +73,16 @@ impl Job {
     }
 
     fn run(self, server: &Arc<Server>, outlet: Outlet) -> Result<()> {
-        if self.export.is_backup {
-            return backup::run(server, outlet, self.export.framing, self.nodes);
-        }
-        let own = || OwnKeys::new(server.clone());
-        match self.nodes {
-            Some(mut nodes) => File::new(outlet, self.export).send(server, &mut *nodes),
-            None if self.export.framing == Framing::Feed => {
-                feed::serve(outlet, &own()?, self.export.dialect);
-                Ok(())
+        let Export { framing, is_backup, dialect, .. } = self.export;
+        match (framing, is_backup) {
+            (Framing::Feed, true) => share::serve(server, outlet, &backup::open),
+            (Framing::Feed, false) => {
+                share::serve(server, outlet, &|share| OwnKeys::open(share, dialect))
             }
-            None => File::new(outlet, self.export).send(server, &mut own()?),
+            (_, true) => backup::run(server, outlet, self.nodes.as_deref())?,
+            (_, false) => File::new(outlet, self.export).send(server, self.nodes.as_deref())?,
         }
+        Ok(())
     }
 }
 

@@ -101,13 +101,19 @@ pub(super) struct Tap {
     pub(super) cursor: Option<u32>,
 }
 
+/// Returns the slot of a key, and its position in a walk through its shard.
+#[inline]
+pub(super) fn place(hasher: &KeyHasher, hash: u64, key: &[u8]) -> (u16, u32) {
+    let position = (hash as u32).reverse_bits();
+    match hasher.is_by_slot() {
+        true => (slot_in(hash), position_in_slot(slot_in(hash), position)),
+        false => (slot_of(key), position),
+    }
+}
+
 impl Tap {
     pub(super) fn covers(&self, hasher: &KeyHasher, hash: u64, db: u8, key: &[u8]) -> bool {
-        let position = (hash as u32).reverse_bits();
-        let (slot, position) = match hasher.is_by_slot() {
-            true => (slot_in(hash), position_in_slot(slot_in(hash), position)),
-            false => (slot_of(key), position),
-        };
+        let (slot, position) = place(hasher, hash, key);
         let is_behind = self.cursor.is_none_or(|cursor| position < cursor);
         self.slots.has(slot) && (is_behind || self.filling >> db & 1 == 0)
     }

@@ -8,6 +8,7 @@ mod exempt;
 mod flush;
 mod journal;
 mod lookup;
+mod moments;
 mod objects;
 mod readers;
 mod room;
@@ -18,6 +19,8 @@ mod uses;
 pub(super) use change::changed;
 pub(super) use cold::{Allowance, Fetch, Leaving};
 pub(super) use compress::{Effort, Job};
+pub(super) use moments::{Event, Unwalked};
+pub(crate) use moments::{Former, Preserver};
 
 use super::access::{KeyView, LazyValue, Outline};
 use super::compression::Compression;
@@ -323,6 +326,7 @@ impl Shard {
         self.touched(hash, content.tag, content.key);
         let handle = self.entries.create(content, super::eviction::stamp::new(now));
         self.index.insert(hash, handle, &self.entries);
+        self.tell_moments(Event::WasCreated, (hash, handle), budget);
         if self.is_covered(content.tag, content.key) {
             self.eviction.set_exempt(&mut self.entries, handle, true);
         } else {
@@ -350,6 +354,7 @@ impl Shard {
     /// Removes a key; `hash` saves computing it again.
     pub(super) fn remove(&mut self, handle: u32, hash: Option<u64>, budget: &Budget) {
         let hash = hash.unwrap_or_else(|| self.entries.hash(handle));
+        self.tell_moments(Event::WillBeRemoved, (hash, handle), budget);
         let (tag, expires_at) = (self.entries.meta(handle).tag(), self.entries.expires_at(handle));
         self.index.remove(hash, handle);
         self.end_upkeep(handle);

@@ -18,6 +18,7 @@ pub(super) struct Name<'a> {
 }
 
 /// The tags of the databases in one shard.
+#[derive(Clone)]
 pub(super) struct Tags {
     of: [u8; DATABASES_MAX],
     owners: [u8; TAGS],

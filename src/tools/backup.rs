@@ -1,35 +1,26 @@
 //! `larder backup`: saves the file that a server sends (`server/export/backup.rs`).
 
-use super::export::{SILENCE_MAX, draft, receive};
+use super::export::{conclude, draft, fill, receive};
 use crate::client::ClientOptions;
-use crate::client::connection::Connection;
 use crate::client::human::{bytes, thousands};
-use crate::client::outcome::{exit_code, remark};
 use crate::client::progress::Progress;
 use crate::command::Exported;
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use std::fs::File;
-use std::io::{self, IsTerminal, Seek};
+use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// How often it begins, if slots move or a node fails meanwhile.
-const ATTEMPTS: u32 = 5;
-const PAUSE: Duration = Duration::from_secs(1);
+const REQUEST: [&str; 3] = ["LARDER", "EXPORT", "BACKUP"];
 const TEXT: &str = "of the keys are saved";
-/// What a server puts before the reason, if another attempt may succeed.
-const TRY_AGAIN: &str = "TRYAGAIN ";
 
 /// `-` is standard output.
 pub(crate) fn run(options: &ClientOptions, path: &Path) -> Result<ExitCode> {
     let is_pipe =
         path == Path::new("-") || path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir());
-    let done = if is_pipe { to_pipe(options, path) } else { to_file(options, path) };
-    exit_code(
-        done.map(|()| true).map_err(|error| anyhow!(format!("{error:#}").replace(TRY_AGAIN, ""))),
-    )
+    conclude(if is_pipe { to_pipe(options, path) } else { to_file(options, path) })
 }
 
 fn to_pipe(options: &ClientOptions, path: &Path) -> Result<()> {
@@ -42,7 +33,7 @@ fn to_pipe(options: &ClientOptions, path: &Path) -> Result<()> {
             .with_context(|| format!("cannot write {name}"))?,
     };
     ensure!(!pipe.is_terminal(), "a backup is no text: name a file, or send it to another program");
-    let summary = attempt(options, &mut pipe, Progress::aside(TEXT));
+    let summary = receive(options, &REQUEST, &mut pipe, Progress::aside(TEXT));
     let summary = summary.context("the backup is incomplete, and cannot be restored")?;
     Progress::aside(TEXT).print(&format!("Backed up {}", describe(&summary, began)));
     Ok(())
@@ -51,30 +42,13 @@ fn to_pipe(options: &ClientOptions, path: &Path) -> Result<()> {
 fn to_file(options: &ClientOptions, path: &Path) -> Result<()> {
     let (began, name) = (Instant::now(), path.display());
     let mut draft = draft(path).with_context(|| format!("cannot write {name}"))?;
-    let mut left = ATTEMPTS;
-    let summary = loop {
-        left -= 1;
-        match attempt(options, &mut draft.file, Progress::new(TEXT)) {
-            Err(error) if left > 0 && error.to_string().contains(TRY_AGAIN) => {
-                remark(&format!("{}. Starting again.", error.to_string().replace(TRY_AGAIN, "")));
-                draft.file.set_len(0).and_then(|()| draft.file.rewind())?;
-                std::thread::sleep(PAUSE);
-            }
-            done => break done.with_context(|| format!("{name} was not written"))?,
-        }
-    };
+    let summary = fill(options, &REQUEST, &mut draft.file, TEXT)
+        .with_context(|| format!("{name} was not written"))?;
     let size = bytes(draft.file.metadata()?.len());
     draft.commit().with_context(|| format!("cannot write {name}"))?;
     Progress::new(TEXT)
         .print(&format!("Backed up to {name} ({size}): {}", describe(&summary, began)));
     Ok(())
-}
-
-fn attempt(options: &ClientOptions, file: &mut File, progress: Progress) -> Result<Exported> {
-    let mut connection = Connection::open(options)?;
-    connection.send(&["LARDER", "EXPORT", "BACKUP"].map(Vec::from))?;
-    connection.allow_silence(SILENCE_MAX)?;
-    receive(&mut connection, file, progress)
 }
 
 fn describe(summary: &Exported, began: Instant) -> String {

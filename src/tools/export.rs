@@ -13,17 +13,22 @@ use crate::filesystem::Draft;
 use crate::logging::print_line;
 use crate::resp::{Cause, ErrorCode};
 use crate::slot::SLOTS;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// How long the server may be silent: longer than it waits for a node, so that it can name that.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 const PROGRESS_PERIOD: Duration = Duration::from_millis(500);
+/// How often a file is begun, if a node fails or keys are flushed meanwhile.
+const ATTEMPTS: u32 = 5;
+const PAUSE: Duration = Duration::from_secs(1);
+/// What a server puts before the reason, if another attempt may succeed.
+const TRY_AGAIN: &str = "TRYAGAIN ";
 
 /// The flags about formats. Without one, the setting of the server applies.
 pub(crate) struct Choices<'a> {
@@ -33,34 +38,76 @@ pub(crate) struct Choices<'a> {
 
 /// Exports the keys of a server.
 pub(crate) fn run(options: &ClientOptions, path: &Path, choices: &Choices<'_>) -> Result<ExitCode> {
-    exit_code(export(options, path, choices).map(|()| true))
+    conclude(export(options, path, choices))
+}
+
+/// Returns the exit code of an export or a backup.
+pub(super) fn conclude(done: Result<()>) -> Result<ExitCode> {
+    let reason = |error| anyhow!(format!("{error:#}").replace(TRY_AGAIN, ""));
+    exit_code(done.map(|()| true).map_err(reason))
 }
 
 fn export(options: &ClientOptions, path: &Path, choices: &Choices<'_>) -> Result<()> {
     let (started, name) = (Instant::now(), path.display());
-    let mut connection = Connection::open(options)?;
     let mut draft = draft(path).with_context(|| format!("cannot write {name}"))?;
     let streams = choices.stream_format.into_iter().flat_map(|format| ["STREAMS", format]);
     let words = ["LARDER", "EXPORT"].into_iter().chain(choices.field_ttls).chain(streams);
-    connection.send(&words.map(Vec::from).collect::<Vec<_>>())?;
-    connection.allow_silence(SILENCE_MAX)?;
-    let summary =
-        receive(&mut connection, &mut draft.file, Progress::new("of the keys are exported"))
-            .with_context(|| format!("{name} was not written"))?;
+    let request = Vec::from_iter(words);
+    let summary = fill(options, &request, &mut draft.file, "of the keys are exported")
+        .with_context(|| format!("{name} was not written"))?;
+    let indexes = path.with_added_extension("indexes");
+    save_indexes(&indexes, &summary.indexes)
+        .with_context(|| format!("{name} was not written: cannot write {}", indexes.display()))?;
     let size = bytes(draft.file.metadata()?.len());
     draft.commit().with_context(|| format!("cannot write {name}"))?;
     let seconds = started.elapsed().as_secs_f64();
     print_line(&format!("Exported to {name}: {size} in {seconds:.1} s"));
-    report(&summary);
+    report(&summary, &indexes);
     Ok(())
 }
 
-/// Writes the file that a server sends.
-pub(crate) fn receive(
-    connection: &mut Connection,
+/// Writes the commands that create the search indexes, if there are any, or if an earlier export has left others.
+fn save_indexes(path: &Path, commands: &[String]) -> Result<()> {
+    if commands.is_empty() && !path.exists() {
+        return Ok(());
+    }
+    let mut draft = draft(path)?;
+    commands.iter().try_for_each(|command| writeln!(draft.file, "{command}"))?;
+    Ok(draft.commit()?)
+}
+
+/// Fills a file with what a server sends for a request, and starts again if the server advises that. `text` follows the
+/// percentage that is done.
+pub(super) fn fill(
+    options: &ClientOptions,
+    request: &[&str],
+    file: &mut File,
+    text: &'static str,
+) -> Result<Exported> {
+    let mut left = ATTEMPTS;
+    loop {
+        left -= 1;
+        match receive(options, request, file, Progress::new(text)) {
+            Err(error) if left > 0 && error.to_string().contains(TRY_AGAIN) => {
+                remark(&format!("{}. Starting again.", error.to_string().replace(TRY_AGAIN, "")));
+                file.set_len(0).and_then(|()| file.rewind())?;
+                std::thread::sleep(PAUSE);
+            }
+            done => return done,
+        }
+    }
+}
+
+/// Sends a request, and writes the file that the server sends.
+pub(super) fn receive(
+    options: &ClientOptions,
+    request: &[&str],
     file: &mut File,
     mut progress: Progress,
 ) -> Result<Exported> {
+    let mut connection = Connection::open(options)?;
+    connection.send(&request.iter().copied().map(Vec::from).collect::<Vec<_>>())?;
+    connection.allow_silence(SILENCE_MAX)?;
     let addr = connection.addr().to_owned();
     let mut shown = (-1, Instant::now());
     loop {
@@ -95,7 +142,7 @@ pub(crate) fn receive(
     }
 }
 
-fn report(summary: &Exported) {
+fn report(summary: &Exported, indexes: &Path) {
     let field_ttls = FieldTtls::named(summary.field_ttls.as_bytes());
     let (keys, expiring) = (thousands(summary.keys), thousands(summary.keys_with_ttl));
     let readers = match (field_ttls, StreamFormat::named(summary.stream_format.as_bytes())) {
@@ -113,6 +160,12 @@ fn report(summary: &Exported) {
     print_line(&format!("  databases  {}", summary.databases));
     print_line(&format!("  libraries  {}", summary.libraries));
     print_line(&format!("  loads in   {readers}"));
+    if let count @ 1.. = summary.indexes.len() {
+        let path = indexes.display();
+        remark(&format!(
+            "search indexes that Redis does not create from the file: {count}. Send it their commands: redis-cli < {path}"
+        ));
+    }
     if summary.keys_of_modules > 0 {
         let keys = thousands(summary.keys_of_modules);
         remark(&format!(

@@ -1,33 +1,27 @@
-//! Exports while slots move and nodes fail. A client that does not read keeps the export in the middle of a slot.
+//! Exports while slots move and nodes fail. A client that does not read keeps the export under way.
 
 use super::contents::{assert_same, run_all};
 use super::{Folder, Stalled, add_ballast};
 use crate::cluster::harness::Cluster;
-use crate::util::{Value, wait_for};
+use crate::util::wait_for;
 
-/// Starts two nodes, of which the first has a large slot among the lower half.
+/// Starts two nodes, each with more than the sockets hold.
 fn start() -> Cluster {
-    let mut cluster = Cluster::start(2);
-    add_ballast(&mut cluster.conn(), "{b}");
+    let cluster = Cluster::start(2);
+    ["a", "b"].into_iter().for_each(|prefix| add_ballast(&mut cluster.conn(), prefix));
     run_all(&mut cluster.conn(), (0..300).map(|n| format!("SET small:{n} {n}")));
-    cluster
-        .nodes
-        .sort_by_cached_key(|node| node.server.conn().cmd("EXISTS {b}:0") != Value::Int(1));
     cluster
 }
 
 #[test]
-fn a_slot_is_continued_at_its_next_owner() {
+fn a_node_still_sends_the_slots_that_have_left_it() {
     let mut cluster = start();
     let stalled = Stalled::begin(&cluster.authority().server);
-    let at_node = Stalled::begin(&cluster.nodes[0].server);
-    cluster.nodes[0].server.signal("TERM");
-    assert!(cluster.nodes[0].server.wait_exit().success());
-    cluster.wait_settled(1);
-    assert!(at_node.finish().is_none());
+    cluster.add_node();
+    cluster.wait_settled(3);
     let coordinator = &cluster.authority().server;
     let redis = stalled.finish().unwrap_or_else(|| panic!("{}", coordinator.stderr())).load();
-    assert_eq!(redis.conn().cmd("DBSIZE").int(), 700);
+    assert_eq!(redis.conn().cmd("DBSIZE").int(), 1100);
     assert_same(coordinator, &redis);
 }
 
@@ -35,6 +29,8 @@ fn a_slot_is_continued_at_its_next_owner() {
 fn the_empty_slots_of_a_failed_node_are_not_exported() {
     let mut cluster = start();
     for is_restarted in [true, false] {
+        // The restart has emptied the node.
+        ["a", "b"].into_iter().for_each(|prefix| add_ballast(&mut cluster.conn(), prefix));
         let stalled = Stalled::begin(&cluster.authority().server);
         if is_restarted {
             cluster.nodes[1].server.kill();

@@ -1,5 +1,7 @@
 //! Takes every registered type through all that a value can go through. A further type needs only a line in [`TYPES`].
 
+mod copies;
+
 use super::*;
 
 /// Commands for a type. `@` is the key, and `#` a number.

@@ -1,62 +1,63 @@
-//! Both ends of the connection on which a node feeds the export of a coordinator.
+//! The connection on which a node feeds the export or the backup of a coordinator.
 //!
-//! After `LARDER EXPORT choice FEED`, the node replies `+keys expiring-hashes`, and the number of its databases if that
-//! exceeds 16. The coordinator then sends orders: a database (1 byte), a first slot and an end (2 bytes each). The node answers each with frames: a tag, a length (4
-//! bytes), and content. Numbers are little-endian.
+//! After `LARDER EXPORT BACKUP FEED` or `LARDER EXPORT choice FEED MOMENT`, the node replies with [`GREETING`]. The
+//! coordinator then sends orders: their number (1 byte), a first slot and an end (2 bytes each). The node answers each
+//! with frames: a tag, a length (4 bytes), and content. Numbers are little-endian.
 
-use super::file::{Census, Key, PATIENCE, Sink};
-use super::keys::OwnKeys;
-use super::outlet::{Outlet, is_pause};
+use super::outlet::Outlet;
 use crate::dump::StreamFormat;
 use crate::dump::rdb_writer::{Dialect, PART_BYTES};
 use crate::net::StdStream;
 use crate::resp::ErrorCode;
-use crate::slot::SLOTS;
-use crate::store::{DATABASES, DATABASES_MAX};
+use crate::store::DATABASES_MAX;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::ops::Range;
+use std::time::Duration;
 
-/// Bytes of a record; none as a sign of life.
-pub(super) const PORTION: u8 = 0;
-/// Ends a record: its fields with a TTL (8 bytes), whether it has one itself (1 byte), and its key.
+/// How long a node may be silent, or a slot not served.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+
+/// Earlier releases expect the two numbers.
+pub(super) const GREETING: &str = "+0 0\r\n";
+
+/// A block, or bytes of a record; none as a sign of life.
+const PORTION: u8 = 0;
+/// Ends a record: its fields with a TTL (8 bytes), the flags of its [`Key`] and its database (1 byte each), and its name.
 const KEY: u8 = 1;
-/// Ends an order: the first slot that is not complete.
+/// Ends an order: the number of its answer.
 pub(super) const REACHED: u8 = 2;
 /// The text of an error.
 const FAILED: u8 = 3;
 
 const GARBLED: &str = "it sends something other than an export";
 
-/// Executes the orders of a coordinator, which also reports any failure.
-pub(super) fn serve(mut outlet: Outlet, keys: &OwnKeys, dialect: Dialect) {
-    if let Err(error) = execute_orders(&mut outlet, keys, dialect) {
-        fail(outlet, &error);
-    }
+/// The key of a record in an RDB file.
+pub(super) struct Key<'a> {
+    pub(super) db: u8,
+    pub(super) name: &'a [u8],
+    pub(super) has_ttl: bool,
+    pub(super) needs_module: bool,
+    /// It is a stream that no [`StreamFormat`] suits all servers for.
+    pub(super) needs_stream_format: bool,
+    pub(super) fields_with_ttl: u64,
+}
+
+/// Takes the answers of a node.
+pub(super) trait Sink {
+    /// Takes a block, or the next bytes of a record.
+    fn portion(&mut self, bytes: &[u8]) -> Result<()>;
+
+    /// Ends a record.
+    fn end(&mut self, key: &Key<'_>) -> Result<()>;
+
+    /// Must be called often, even while there are no records.
+    fn tick(&mut self) -> Result<()>;
 }
 
 pub(super) fn fail(mut outlet: Outlet, error: &anyhow::Error) {
     frame(&mut outlet, FAILED, &[format!("{error:#}").as_bytes()]).ok();
     outlet.flush(&mut || Ok(())).ok();
-}
-
-fn execute_orders(outlet: &mut Outlet, keys: &OwnKeys, dialect: Dialect) -> Result<()> {
-    let census = keys.census();
-    let more = if usize::from(census.databases) > DATABASES {
-        format!(" {}", census.databases)
-    } else {
-        String::new()
-    };
-    write!(outlet.unsent, "+{} {}{more}\r\n", census.keys, census.expiring_hashes)?;
-    loop {
-        outlet.flush(&mut || Ok(()))?;
-        let Ok([db, a, b, c, d]) = outlet.receive(&mut || Ok(())) else { return Ok(()) };
-        let slots = u16::from_le_bytes([a, b])..u16::from_le_bytes([c, d]);
-        let exists = usize::from(db) < DATABASES_MAX && usize::from(slots.end) <= SLOTS;
-        ensure!(exists && !slots.is_empty(), "there is no database {db} with the slots {slots:?}");
-        let reached = keys.walk((db, slots), dialect, outlet)?;
-        frame(outlet, REACHED, &[&reached.to_le_bytes()])?;
-    }
 }
 
 pub(super) fn frame(outlet: &mut Outlet, tag: u8, content: &[&[u8]]) -> Result<()> {
@@ -73,8 +74,10 @@ impl Sink for Outlet {
     }
 
     fn end(&mut self, key: &Key<'_>) -> Result<()> {
-        let flags = u8::from(key.has_ttl) | u8::from(key.needs_module) << 1;
-        frame(self, KEY, &[&key.fields_with_ttl.to_le_bytes(), &[flags], key.name])
+        let flags = u8::from(key.has_ttl)
+            | u8::from(key.needs_module) << 1
+            | u8::from(key.needs_stream_format) << 2;
+        frame(self, KEY, &[&key.fields_with_ttl.to_le_bytes(), &[flags, key.db], key.name])
     }
 
     fn tick(&mut self) -> Result<()> {
@@ -87,7 +90,7 @@ impl Sink for Outlet {
 }
 
 /// What a node sends.
-pub(crate) enum Frame<'a> {
+pub(super) enum Frame<'a> {
     Portion(&'a [u8]),
     Key(Key<'a>),
     Reached(u16),
@@ -98,10 +101,12 @@ pub(crate) struct Feed(BufReader<StdStream>);
 
 impl Feed {
     /// Begins on a connection that is logged in. Without a dialect, it is for a backup.
-    pub(crate) fn open(socket: StdStream, dialect: Option<Dialect>) -> Result<(Self, Census)> {
+    pub(crate) fn open(socket: StdStream, dialect: Option<Dialect>) -> Result<Self> {
         let mut socket = socket.blocking(PATIENCE)?;
-        let choice = dialect.map_or("BACKUP", |dialect| dialect.field_ttls.name());
-        let mut request = format!("LARDER EXPORT {choice} FEED");
+        let mut request = match dialect {
+            Some(dialect) => format!("LARDER EXPORT {} FEED MOMENT", dialect.field_ttls.name()),
+            None => "LARDER EXPORT BACKUP FEED".to_owned(),
+        };
         if let Some(dialect) = dialect.filter(|it| it.streams != StreamFormat::Refuse) {
             request += &format!(" STREAMS {}", dialect.streams.name());
         }
@@ -111,24 +116,17 @@ impl Feed {
         if ErrorCode::of_reply(&line).is_some_and(ErrorCode::is_unsupported) {
             bail!("it runs an earlier release, or rename-command has removed SYNC there");
         }
-        let numbers = line.trim_end().strip_prefix('+').and_then(|rest| rest.split_once(' '));
-        let (keys, hashes) = numbers.with_context(|| format!("it answers: {}", line.trim_end()))?;
-        let (hashes, databases) = match hashes.split_once(' ') {
-            Some((hashes, count)) => (hashes, count.parse().ok().context(GARBLED)?),
-            None => (hashes, DATABASES as u8),
-        };
-        let (keys, expiring_hashes) =
-            keys.parse().ok().zip(hashes.parse().ok()).context(GARBLED)?;
-        Ok((Feed(input), Census { keys, expiring_hashes, databases, only_slots: None }))
+        ensure!(line == GREETING, "it answers: {}", line.trim_end());
+        Ok(Feed(input))
     }
 
-    pub(crate) fn order(&mut self, db: u8, slots: Range<u16>) -> Result<()> {
+    pub(super) fn order(&mut self, order: u8, slots: Range<u16>) -> Result<()> {
         let ([a, b], [c, d]) = (slots.start.to_le_bytes(), slots.end.to_le_bytes());
-        self.0.get_mut().write_all(&[db, a, b, c, d]).map_err(explain)
+        self.0.get_mut().write_all(&[order, a, b, c, d]).map_err(explain)
     }
 
     /// Reads the next frame into a buffer.
-    pub(crate) fn read<'a>(&mut self, content: &'a mut Vec<u8>) -> Result<Frame<'a>> {
+    pub(super) fn read<'a>(&mut self, content: &'a mut Vec<u8>) -> Result<Frame<'a>> {
         let mut head = [0; 5];
         self.0.read_exact(&mut head).map_err(explain)?;
         let [tag, len @ ..] = head;
@@ -139,13 +137,16 @@ impl Feed {
         Ok(match (tag, &content[..]) {
             (PORTION, bytes) => Frame::Portion(bytes),
             (KEY, bytes) => {
-                let (&[fields @ .., flags], name) =
-                    bytes.split_first_chunk::<9>().context(GARBLED)?;
+                let (&[fields @ .., flags, db], name) =
+                    bytes.split_first_chunk::<10>().context(GARBLED)?;
+                ensure!(usize::from(db) < DATABASES_MAX, GARBLED);
                 let fields_with_ttl = u64::from_le_bytes(fields);
                 Frame::Key(Key {
+                    db,
                     name,
                     has_ttl: flags & 1 != 0,
                     needs_module: flags & 2 != 0,
+                    needs_stream_format: flags & 4 != 0,
                     fields_with_ttl,
                 })
             }
@@ -153,14 +154,6 @@ impl Feed {
             (FAILED, text) => bail!("{}", String::from_utf8_lossy(text)),
             _ => bail!(GARBLED),
         })
-    }
-
-    /// Returns whether the node is known to have closed the connection. Does not wait.
-    pub(crate) fn is_closed(&self) -> bool {
-        match self.0.get_ref().peek(&mut [0]) {
-            Ok(len) => len == 0,
-            Err(error) => !is_pause(&error),
-        }
     }
 }
 

@@ -1,200 +1,205 @@
-//! Walks the store of a node for an export. Values are frozen while their shard is locked, and encoded afterwards.
+//! A node's share of an RDB file: its keys as they were at one [`Moment`]. Values are frozen while their shard is
+//! locked, and encoded afterwards.
 
-use super::file::{Census, File, Key, PATIENCE, RETRY_PAUSE, Sink, Source};
-use crate::cluster::{Fence, Fences, now_ms};
+use super::feed::{Key, Sink};
+use super::share::{Node, Order, Share, TRY_AGAIN};
 use crate::dump::Frozen;
-use crate::dump::StreamFormat;
-use crate::dump::rdb_writer::{Dialect, PART_BYTES, Record};
-use crate::slot::{SLOTS, SlotSet};
-use crate::state::Server;
+use crate::dump::rdb_writer::{self, Dialect, PART_BYTES, Record};
+use crate::journal::{self, Overflow};
 use crate::stats::clock::stepped_ms;
-use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, Keyspace, ScanCursor, SlotCursor, Store};
-use anyhow::{Context, Result, ensure};
-use std::ops::Range;
+use crate::store::{DATABASES_MAX, Former, Moment, Preserver, Str};
+use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::Duration;
+
+/// The size of the keys for one order.
+const ORDER_BYTES: usize = 1 << 20;
+/// A large value shares its memory with the store, so it counts as at most this many bytes, as in the journal.
+const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// What there is to export, just before the moment.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Census {
+    pub(super) keys: u64,
+    pub(super) expiring_hashes: u64,
+}
+
+/// A key that is not encoded yet.
+struct Item {
+    db: u8,
+    bytes: usize,
+    record: Record<Frozen>,
+}
+
+impl Item {
+    fn of(Former { db, name, view, now }: Former<'_>) -> Self {
+        let bytes = size_of::<Item>() + name.len() + view.charged.min(VALUE_BYTES_MAX);
+        Item { db, bytes, record: Record::of(Str::Slice(name), view, now) }
+    }
+}
+
+#[derive(Default)]
+struct Items {
+    items: VecDeque<Item>,
+    bytes: usize,
+}
+
+impl Items {
+    fn push(&mut self, item: Item) {
+        self.bytes += item.bytes;
+        self.items.push_back(item);
+    }
+
+    /// Returns whether they are too few for a part of the file.
+    fn are_few(&self) -> bool {
+        self.bytes < PART_BYTES
+    }
+}
+
+/// The former values of keys that have changed ahead of the walk, or why some are missing.
+struct Preserved(Mutex<Result<Items, String>>);
+
+impl Preserved {
+    /// Takes the oldest ones, for about one part of the file.
+    fn take(&self) -> Result<Items> {
+        let mut batch = Items::default();
+        match &mut *self.0.lock() {
+            Ok(all) => {
+                while batch.are_few()
+                    && let Some(item) = all.items.pop_front()
+                {
+                    all.bytes -= item.bytes;
+                    batch.push(item);
+                }
+            }
+            Err(why) => bail!("{TRY_AGAIN}{why}"),
+        }
+        Ok(batch)
+    }
+}
+
+impl Preserver for Preserved {
+    fn preserve(&self, key: Former<'_>) -> Duration {
+        let (item, mut state) = (Item::of(key), self.0.lock());
+        match &mut *state {
+            Ok(all) if all.bytes < journal::BYTES_MAX => {
+                all.push(item);
+                return journal::pause_for(all.bytes, 0);
+            }
+            Ok(_) => *state = Err(Overflow.to_string()),
+            Err(_) => {}
+        }
+        Duration::ZERO
+    }
+
+    fn lose_keys(&self) {
+        *self.0.lock() = Err("a database was flushed meanwhile".to_owned());
+    }
+}
 
 /// The keys of this node.
-pub(super) struct OwnKeys {
-    server: Arc<Server>,
-    store: Arc<Store>,
-    /// The slots that it had at the start.
-    slots: SlotSet,
+pub(super) struct OwnKeys<'a> {
+    share: Share<'a>,
+    dialect: Dialect,
+    preserved: Arc<Preserved>,
+    moment: Option<Moment>,
 }
 
-impl OwnKeys {
-    pub(super) fn new(server: Arc<Server>) -> Result<Self> {
-        let store = server.store.clone().context("this server has no keys")?;
-        let mut own = OwnKeys { server, store, slots: SlotSet::all() };
-        if let Some(fences) = own.fences() {
-            own.slots = fences.current().slots().clone();
-        }
-        Ok(own)
+impl<'a> OwnKeys<'a> {
+    pub(super) fn open(share: Share<'a>, dialect: Dialect) -> Box<dyn Node + 'a> {
+        let preserved = Arc::new(Preserved(Mutex::new(Ok(Items::default()))));
+        Box::new(OwnKeys { share, dialect, preserved, moment: None })
     }
 
-    fn fences(&self) -> Option<&Fences> {
-        self.server.member()?.fences.as_ref()
-    }
-
-    fn keyspace(&self, db: u8) -> Keyspace<'_> {
-        self.store.lock_none(db, self.server.now_us() / 1000)
-    }
-
-    fn is_empty(&self, db: u8) -> bool {
-        self.keyspace(db).databases()[usize::from(db)].keys == 0
-    }
-
-    pub(super) fn census(&self) -> Census {
-        let keyspace = self.keyspace(0);
-        let used = keyspace.databases().iter().rposition(|db| db.keys > 0).map_or(0, |db| db + 1);
-        Census {
-            databases: (self.server.config.number_of(crate::config::Setting::Databases) as u8)
-                .max(used as u8),
-            keys: keyspace.shown_databases().iter().map(|db| db.keys).sum(),
-            expiring_hashes: (0..DATABASES_MAX as u8).map(|db| keyspace.expiring_hashes(db)).sum(),
-            only_slots: Some(self.slots.len()).filter(|&slots| slots < SLOTS),
-        }
-    }
-
-    /// Writes the keys that a database has in some slots. A member of a cluster does so in the order of slots, up to
-    /// the first one that it does not have any more, of which it may have written a part. Returns that slot, or the end.
-    pub(super) fn walk(
-        &self,
-        (db, slots): (u8, Range<u16>),
-        dialect: Dialect,
-        sink: &mut impl Sink,
-    ) -> Result<u16> {
-        let mut batch = Batch::default();
-        let Some(fences) = self.fences() else {
-            // A node of a fixed list may still have keys of another list's slots.
-            let (mut wanted, mut cursor) = (SlotSet::default(), ScanCursor::default());
-            wanted.insert(slots.clone());
-            let has_keys = !self.is_empty(db);
-            while has_keys && !cursor.is_end() {
-                batch.fill(self.keyspace(db), |keys, to| {
-                    keys.visit_keys_of(&mut cursor, Some(&wanted), to)
+    /// Writes the next keys, first those that wait in memory. Returns whether there may be more.
+    fn write(&mut self, sink: &mut dyn Sink) -> Result<bool> {
+        let moment = self.moment.as_mut().context("the slots must be locked first")?;
+        // Other nodes may have selected another database since the last order.
+        let mut writer = Writer { dialect: self.dialect, sink, db: None, buffer: Vec::new() };
+        let mut written = 0;
+        while written < ORDER_BYTES {
+            let mut batch = self.preserved.take()?;
+            if batch.items.is_empty() && moment.is_walked() {
+                return Ok(false);
+            }
+            while batch.are_few() && !moment.is_walked() {
+                moment.step(|key| {
+                    batch.push(Item::of(key));
+                    batch.are_few()
                 });
-                batch.write(dialect, sink)?;
+                writer.sink.tick()?;
             }
-            return Ok(slots.end);
-        };
-        let fence = fences.current();
-        if self.is_empty(db) && has_served(fences, &fence, slots.clone()) {
-            return Ok(slots.end);
+            written += batch.bytes;
+            writer.write(batch.items.into())?;
         }
-        let (mut cursor, mut unserved) = (SlotCursor::start_of(slots.start), None);
-        while let Some(slot) = cursor.slot().filter(|slot| slots.contains(slot)) {
-            let (fence, mut next) = (fences.current(), cursor);
-            if !fence.slots().has(slot) {
-                return Ok(slot);
-            }
-            batch.fill(self.keyspace(db), |keys, to| keys.visit_keys_in_slot(&mut next, to));
-            if has_served(fences, &fence, slot..slot + 1) {
-                (cursor, unserved) = (next, None);
-                batch.write(dialect, sink)?;
-            } else {
-                let waited = unserved.get_or_insert_with(Instant::now).elapsed();
-                ensure!(waited < PATIENCE, "the node has held no lease for {PATIENCE:?}");
-                sink.tick()?;
-                std::thread::sleep(RETRY_PAUSE);
-            }
-        }
-        Ok(slots.end)
+        Ok(true)
     }
 }
 
-/// Returns whether the node has had these slots ever since it took an earlier fence, and still has its lease.
-fn has_served(fences: &Fences, earlier: &Fence, mut slots: Range<u16>) -> bool {
-    let current = fences.current();
-    // It takes at least two tables to lose a slot and get it back.
-    current.epoch() <= earlier.epoch() + 1
-        && current.holds(now_ms())
-        && slots.all(|slot| earlier.slots().has(slot) && current.slots().has(slot))
-}
-
-impl Source for OwnKeys {
-    fn open(&mut self, _: Dialect) -> Result<Census> {
-        ensure!(!self.slots.is_empty(), "this node has no slots: export at a coordinator");
-        Ok(self.census())
-    }
-
-    fn write(&mut self, db: u8, file: &mut File) -> Result<()> {
-        let view = || self.server.member().map(|cluster| cluster.cluster_view());
-        let before = view();
-        for run in self.slots.runs() {
-            let reached = self.walk((db, run.clone()), file.dialect(), file)?;
-            // A node that was given up may have got the same slots back, without their keys.
-            let is_same = before.as_ref().zip(view()).is_none_or(|(before, after)| {
-                before.table.slots.within(run.clone()).eq(after.table.slots.within(run.clone()))
-            });
-            ensure!(
-                reached == run.end && is_same,
-                "slots have left this node meanwhile: export at a coordinator, which follows them"
-            );
+impl Node for OwnKeys<'_> {
+    fn execute(&mut self, order: Order, sink: &mut dyn Sink) -> Result<u16> {
+        let Share { server, node, ref slots, .. } = self.share;
+        match order {
+            Order::Begin => {
+                let keyspace = node.store.lock_none(0, server.now_us() / 1000);
+                let hashes = (0..DATABASES_MAX as u8).map(|db| keyspace.expiring_hashes(db));
+                let census = Census { keys: self.share.keys(), expiring_hashes: hashes.sum() };
+                sink.portion(&serde_json::to_vec(&census)?)?;
+                Ok(slots.len() as u16)
+            }
+            Order::Lock => {
+                self.moment = None;
+                self.moment = Some(self.share.lock(|| {
+                    let extent = (slots.clone(), server.now_us() / 1000);
+                    Moment::take(node.store.clone(), extent, self.preserved.clone())
+                })?);
+                Ok(0)
+            }
+            Order::Release => self.share.release().map(|()| 0),
+            Order::Next => self.write(sink).map(u16::from),
         }
-        Ok(())
     }
 }
 
-/// The keys of one step.
-#[derive(Default)]
-struct Batch {
-    records: Vec<Record<Frozen>>,
-    bytes: usize,
-    now: u64,
+/// Encodes keys.
+struct Writer<'a> {
+    dialect: Dialect,
+    sink: &'a mut dyn Sink,
+    /// The database that the file has selected.
+    db: Option<u8>,
     buffer: Vec<u8>,
 }
 
-impl Batch {
-    fn fill(
-        &mut self,
-        mut keyspace: Keyspace<'_>,
-        step: impl FnOnce(&mut Keyspace<'_>, &mut Self),
-    ) {
-        self.records.clear();
-        (self.bytes, self.now) = (0, keyspace.now);
-        step(&mut keyspace, self);
-    }
-
-    fn write(&mut self, dialect: Dialect, sink: &mut impl Sink) -> Result<()> {
-        Frozen::read_ahead(self.records.iter_mut().map(Record::value_mut));
-        let records = self.records.drain(..).filter_map(|record| record.open(stepped_ms()));
-        for record in records.filter(|record| !record.is_vacant()) {
+impl Writer<'_> {
+    fn write(&mut self, mut items: Vec<Item>) -> Result<()> {
+        items.sort_by_key(|item| item.db);
+        Frozen::read_ahead(items.iter_mut().map(|item| item.record.value_mut()));
+        for Item { db, record, .. } in items {
+            let Some(record) = record.open(stepped_ms()).filter(|it| !it.is_vacant()) else {
+                continue;
+            };
+            if self.db.replace(db) != Some(db) {
+                self.sink.portion(&rdb_writer::database(db))?;
+            }
             let mut written = Ok(());
-            let format_matters = record.write(dialect, &mut self.buffer, |part| {
+            let needs_stream_format = record.write(self.dialect, &mut self.buffer, |part| {
                 if written.is_ok() {
-                    written = sink.portion(part);
+                    written = self.sink.portion(part);
                 }
             });
             written?;
-            ensure!(
-                !format_matters || dialect.streams != StreamFormat::Refuse,
-                "the stream \"{}\" has a field of a length that no format suits all servers for: choose new for Redis 8.8 \
-                 and Valkey 9.1, or old for earlier ones, with `larder export --stream-format` or CONFIG SET \
-                 export-stream-format",
-                record.key[..record.key.len().min(200)].escape_ascii()
-            );
-            let (has_ttl, fields_with_ttl) =
-                (record.expires_at.is_some(), record.fields_with_ttl());
-            sink.end(&Key {
+            self.sink.end(&Key {
+                db,
                 name: &record.key,
-                has_ttl,
+                has_ttl: record.expires_at.is_some(),
                 needs_module: record.needs_module(),
-                fields_with_ttl,
+                needs_stream_format,
+                fields_with_ttl: record.fields_with_ttl(),
             })?;
         }
-        sink.tick()
-    }
-}
-
-impl KeyVisitor for Batch {
-    fn visit(&mut self, visited: Glimpse<'_>) {
-        let outline = visited.outline();
-        self.bytes += outline.charged;
-        self.records.push(Record::of(visited.key, outline, self.now));
-    }
-
-    fn continues(&mut self, _: usize) -> bool {
-        self.bytes < PART_BYTES
+        self.sink.tick()
     }
 }

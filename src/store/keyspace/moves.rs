@@ -5,7 +5,7 @@ use crate::store::Error;
 use crate::store::content::{Content, Input};
 use crate::store::entry::Taken;
 use crate::store::meta::Meta;
-use crate::store::shard::Fetch;
+use crate::store::shard::{Event, Fetch};
 use crate::store::usage::Key;
 
 impl Keyspace<'_> {
@@ -105,6 +105,7 @@ impl Keyspace<'_> {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         let handle = shard.find(hash, db, key, now, &store.budget)?;
+        shard.tell_moments(Event::WillChange, (hash, handle), &store.budget);
         let expires_at = shard.entries.expires_at(handle);
         let (list, charge) = (shard.entries.list(handle), shard.entries.charge(handle));
         shard.end_upkeep(handle);

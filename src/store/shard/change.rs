@@ -8,7 +8,7 @@ use super::super::journal::Extent;
 use super::super::meta::list;
 use super::super::tags::Name;
 use super::super::value::{Form, Str};
-use super::Shard;
+use super::{Event, Shard};
 use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
 
@@ -29,6 +29,7 @@ impl Shard {
         if old == 0 && expires_at == 0 {
             return;
         }
+        self.tell_moments(Event::WillChange, (hash, handle), budget);
         if old != 0 && expires_at != 0 {
             self.unschedule(handle, tag, old);
             self.entries.set_expires_at(handle, expires_at);
@@ -61,6 +62,7 @@ impl Shard {
         now: u64,
         budget: &Budget,
     ) {
+        self.tell_moments(Event::WillChange, (hash, handle), budget);
         self.touched(hash, content.tag, content.key);
         self.stats.changes += 1;
         self.rewrite(hash, handle, content, now, budget);
@@ -138,6 +140,7 @@ impl Shard {
         budget: &Budget,
         change: impl FnOnce(&mut BytesMut) -> (T, Effect),
     ) -> T {
+        self.tell_moments(Event::WillChange, (hash, handle), budget);
         let was_compressed = self.entries.is_lazy(handle);
         let (tag, expires_at) = (self.entries.meta(handle).tag(), self.entries.expires_at(handle));
         let key = self.entries.key(handle).to_vec();

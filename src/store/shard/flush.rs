@@ -57,6 +57,7 @@ impl Shard {
                 }
             }
             _ => {
+                self.end_moments();
                 let new = Shard::new(self.parts.clone(), policy, budget);
                 let mut old = std::mem::replace(self, new);
                 // Dictionaries have pieces of the values, and must not wait for the reaper.

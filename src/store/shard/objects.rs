@@ -9,7 +9,7 @@ use super::super::journal::Extent;
 use super::super::object::AnyObject;
 use super::super::tags::Name;
 use super::super::value::ValueRef;
-use super::Shard;
+use super::{Event, Shard};
 use crate::collections::{Collection, Due, Object};
 
 /// Number of hashes, and of fields of each, that [`Shard::clean`] looks at.
@@ -30,6 +30,7 @@ impl Shard {
         budget: &Budget,
         change: impl FnOnce(&mut AnyObject) -> Option<(T, Effect)>,
     ) -> Option<(T, usize)> {
+        self.tell_moments(Event::WillChange, (name.hash, handle), budget);
         let was_compressed = self.entries.is_lazy(handle);
         let handle = if was_compressed { self.expand(name, handle, now, budget)? } else { handle };
         let cell = self.entries.arena.size(handle);

@@ -9,7 +9,7 @@ use super::super::tags::Tags;
 use super::super::tracked::Tracked;
 use super::super::watched::Watched;
 use super::super::{Budget, SHARDS, tentative};
-use super::{Common, Shard};
+use super::{Common, Shard, Unwalked};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// If too many keys are tracked, one tick stops after it has notified this many readers. Those of a key are notified
@@ -25,6 +25,7 @@ const ABSENT_SHARE: u64 = 4;
 pub(in crate::store) struct Followers {
     pub(in crate::store) watched: Watched,
     pub(in crate::store) journal: Taps,
+    pub(in crate::store) moments: Vec<Unwalked>,
     tracked: Tracked,
     /// The memory of `tracked`, in bytes.
     pub(super) bytes: usize,

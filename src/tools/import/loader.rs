@@ -10,6 +10,7 @@ use crate::client::ClientOptions;
 use crate::client::human::{bytes, duration, thousands};
 use crate::client::outcome::remark;
 use crate::client::progress::Progress;
+use crate::client::quote::split;
 use crate::dump::rdb::{Key, Record};
 use crate::search;
 use anyhow::{Context, Result, bail};
@@ -84,6 +85,16 @@ impl Loader {
         all.iter().try_for_each(|it| indexes::create(&mut self.target, &it.name, &it.arguments))
     }
 
+    /// Creates an index by the line with its FT.CREATE command.
+    fn create_index(&mut self, line: &[u8]) -> Result<()> {
+        match split(line).as_deref() {
+            Some([command, name, arguments @ ..]) if command == b"FT.CREATE" => {
+                indexes::create(&mut self.target, name, arguments)
+            }
+            _ => bail!("the definition of a search index is damaged"),
+        }
+    }
+
     fn has_expired(&self, record: &Record) -> bool {
         let &Record::Key(Key { expires_at, .. }) = record else { return false };
         expires_at > 0 && expires_at <= self.target.time.min(self.target.now())
@@ -118,6 +129,7 @@ impl Loader {
                 loaded
                     .with_context(|| format!("cannot load the library \"{}\"", head.escape_ascii()))
             }
+            Record::SearchIndex(command) => self.create_index(&command),
             Record::Blessed => {
                 remark(crate::dump::rdb::BLESSED);
                 Ok(())
