@@ -58,6 +58,7 @@ pub(crate) use cluster::{is_used_as_replica, slot_is_moving};
 pub(crate) use columns::{Across, Action, Outage, Runner, SearchCommand};
 pub use compat::*;
 pub(crate) use connection::names_user;
+pub(crate) use dump::NO_STREAM_FORMAT;
 pub(crate) use executor::Actor;
 pub(crate) use export::{Export, Exported, Framing};
 pub(crate) use hotkeys::COUNT_FIELD as HOTKEYS_COUNT_FIELD;

@@ -88,15 +88,17 @@ fn encode_plain(value: ValueRef<'_>) -> Vec<u8> {
     with_footer(out)
 }
 
-/// Encodes a value for DUMP, a stream in a chosen format.
-pub(crate) fn encode_as(value: ValueRef<'_>, format: StreamFormat) -> Vec<u8> {
+/// Encodes a value for DUMP, a stream in a chosen format. Also returns whether a server that expects the other format may
+/// accept the payload, and crash on it later.
+pub(crate) fn encode_as(value: ValueRef<'_>, format: StreamFormat) -> (Vec<u8>, bool) {
     let ValueRef::Collection(Collection::Stream(stream)) = value else {
-        return encode_plain(value);
+        return (encode_plain(value), false);
     };
     let mut out = Vec::new();
     let kind = streams::kind_of(stream, kind::STREAM_2);
-    streams::write_spilling(&mut out, stream, (kind, format), &mut |_| {});
-    with_footer(out)
+    let has_mattered = streams::write_spilling(&mut out, stream, (kind, format), &mut |_| {});
+    // Servers that expect the old format refuse this kind.
+    (with_footer(out), has_mattered && kind != kind::STREAM_5)
 }
 
 /// Encodes a value for another node. Unlike DUMP, this includes when the consumers of a stream were last active,

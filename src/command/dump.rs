@@ -23,11 +23,18 @@ const EXISTS: Error = Error::new("BUSYKEY Target key name already exists.");
 /// Maximum size of a restored value, in bytes, if memory is not limited.
 const UNLIMITED_MAX: usize = 4 << 30;
 const TOO_LARGE: Error = Error::new("TOOLARGE the value takes more memory than that");
+pub(crate) const NO_STREAM_FORMAT: Error = Error::new(
+    "ERR the stream has a field of a length that no format suits all servers for: CONFIG SET export-stream-format new \
+     for Redis 8.8 and Valkey 9.1, or old for earlier ones. Larder reads both",
+);
 
 /// Encodes a value, with the deadlines of its fields in Unix time.
-fn payload(value: ValueRef<'_>, format: StreamFormat) -> Bytes {
+fn payload(value: ValueRef<'_>, format: StreamFormat) -> Result<Bytes, Error> {
     let shifted = with_shifted_fields(value, stepped_ms());
-    encode_as(shifted.as_ref().map_or(value, OwnedValue::value), format).into()
+    match encode_as(shifted.as_ref().map_or(value, OwnedValue::value), format) {
+        (_, true) if format == StreamFormat::Refuse => Err(NO_STREAM_FORMAT),
+        (payload, _) => Ok(payload.into()),
+    }
 }
 
 pub(super) fn dump(
@@ -37,13 +44,14 @@ pub(super) fn dump(
 ) -> Result<(), Error> {
     let format = stream_format(cx.server);
     match cx.keyspace.inspect(key(args), Access::Read) {
-        Some(view) => reply.bulk_shared(&payload(view.value, format)),
+        Some(view) => reply.bulk_shared(&payload(view.value, format)?),
         None => reply.null(),
     }
     Ok(())
 }
 
-/// `LARDER DUMP key bytes`: like DUMP, but refuses a value that takes more memory, without encoding it.
+/// `LARDER DUMP key bytes`: like DUMP, but refuses a value that takes more memory, without encoding it. Only Larder
+/// reads its payloads, so it refuses no stream.
 pub(super) fn dump_limited(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -52,7 +60,7 @@ pub(super) fn dump_limited(
     let bytes_max = number(args.at(3))?;
     match cx.keyspace.inspect(args.at(2), Access::Read) {
         Some(view) if view.charged as u64 > bytes_max => return Err(TOO_LARGE),
-        Some(view) => reply.bulk_shared(&payload(view.value, StreamFormat::Old)),
+        Some(view) => reply.bulk_shared(&payload(view.value, StreamFormat::Old)?),
         None => reply.null(),
     }
     Ok(())

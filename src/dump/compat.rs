@@ -35,7 +35,7 @@ impl Decoded {
 
 /// Encodes a value.
 pub fn encode(value: Value<'_>) -> Vec<u8> {
-    encode_as(value.into(), StreamFormat::Old)
+    encode_as(value.into(), StreamFormat::Old).0
 }
 
 /// Encodes a value for another node. Unlike [`encode`], this includes when the consumers of a stream were last active,

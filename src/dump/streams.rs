@@ -25,7 +25,7 @@ const IDEMPOTENT: Refusal =
 /// a server refuses the other one or crashes on it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StreamFormat {
-    /// An export fails. DUMP, whose readers include earlier releases of Larder, writes the old one.
+    /// DUMP and exports fail.
     Refuse,
     /// That of Redis up to 8.6 and Valkey up to 9.0.
     Old,

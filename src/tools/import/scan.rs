@@ -2,11 +2,12 @@
 
 use super::loader::Loader;
 use super::skipped::name_key;
-use super::target::dumped;
+use super::target::{dumped, own_dump};
 use super::wire::{Wire, databases, items, no_password, open_source, text};
 use crate::client::ClientOptions;
 use crate::client::outcome::remark;
 use crate::client::reply::Reply;
+use crate::command::NO_STREAM_FORMAT;
 use crate::dump::decode_libraries;
 use crate::dump::rdb::{Key, Record};
 use crate::resp::ErrorCode;
@@ -84,11 +85,10 @@ impl Scan<'_> {
             let [next, Reply::Array(names)] = items(&reply) else {
                 bail!("{} refuses SCAN: {}", self.wire.addr, text(&reply));
             };
-            for name in names.iter().filter_map(Reply::text) {
-                self.wire.queue(&[b"DUMP", name]);
-                self.wire.queue(&[if self.has_deadlines { b"PEXPIRETIME" } else { b"PTTL" }, name]);
-            }
-            names.iter().filter_map(Reply::text).try_for_each(|name| self.receive(db, name))?;
+            let names = names.iter().filter_map(Reply::text).collect();
+            // A Larder refuses DUMP for some streams, since it cannot know who will read them.
+            let refused = self.copy_keys(db, names, false)?;
+            self.copy_keys(db, refused, true)?;
             cursor = text(next);
             if cursor == "0" {
                 return Ok(());
@@ -96,8 +96,31 @@ impl Scan<'_> {
         }
     }
 
-    fn receive(&mut self, db: u64, name: &[u8]) -> Result<()> {
-        let (payload, mut time) = (self.wire.receive()?, self.wire.receive()?);
+    /// Copies some keys, by DUMP or by Larder's own command. Returns those that need the latter.
+    fn copy_keys<'k>(
+        &mut self,
+        db: u64,
+        names: Vec<&'k [u8]>,
+        is_larder: bool,
+    ) -> Result<Vec<&'k [u8]>> {
+        for &name in &names {
+            let (own, usual) = (own_dump(name), [b"DUMP", name]);
+            self.wire.queue(if is_larder { &own } else { &usual });
+            self.wire.queue(&[if self.has_deadlines { b"PEXPIRETIME" } else { b"PTTL" }, name]);
+        }
+        let mut refused = Vec::new();
+        for name in names {
+            let (payload, time) = (self.wire.receive()?, self.wire.receive()?);
+            if !is_larder && payload.is_error() && text(&payload) == NO_STREAM_FORMAT.text() {
+                refused.push(name);
+            } else {
+                self.add(db, name, payload, time)?;
+            }
+        }
+        Ok(refused)
+    }
+
+    fn add(&mut self, db: u64, name: &[u8], payload: Reply, mut time: Reply) -> Result<()> {
         if let Some(error) = [&payload, &time].into_iter().find(|reply| reply.is_error()) {
             bail!("cannot read {} at {}: {}", name_key(db, name), self.wire.addr, text(error));
         }

@@ -1,7 +1,7 @@
 //! How the importer uses its scratch store.
 
 use super::sink::Sink;
-use super::target::dumped;
+use super::target::{dumped, own_dump};
 use super::wire::text;
 use crate::client::reply::{Received, Reply};
 pub(super) use crate::command::Scratch;
@@ -26,8 +26,7 @@ impl Scratch {
 
     /// Removes a key. Returns its payload and its deadline, if it existed.
     pub(super) fn take(&mut self, db: u64, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
-        let value =
-            dumped(self.call(db, &[b"DUMP", key])?, &self.call(db, &[b"PEXPIRETIME", key])?);
+        let value = dumped(self.call(db, &own_dump(key))?, &self.call(db, &[b"PEXPIRETIME", key])?);
         self.call(db, &[b"DEL", key])?;
         Ok(value)
     }

@@ -322,7 +322,7 @@ impl Target {
 
     /// Returns the payload and the deadline of a key, if it exists.
     pub(super) fn fetch(&mut self, key: (u64, &[u8])) -> Result<Option<(Bytes, u64)>> {
-        self.queue(key, &[b"DUMP", key.1])?;
+        self.queue(key, &own_dump(key.1))?;
         let payload = self.call(key, &[b"PEXPIRETIME", key.1])?;
         Ok(dumped(payload, &self.reply()?))
     }
@@ -379,6 +379,11 @@ impl Target {
         self.stored += 1;
         Ok(())
     }
+}
+
+/// Returns the request for a payload that only Larder will read. Unlike DUMP, it is refused for no stream.
+pub(super) fn own_dump(key: &[u8]) -> [&[u8]; 4] {
+    [b"LARDER", b"DUMP", key, b"9223372036854775807"]
 }
 
 /// Returns a payload and its deadline, 0 for none, from the replies to DUMP and PEXPIRETIME.

@@ -4,6 +4,7 @@ use super::super::*;
 use super::run;
 use crate::export::contents::{assert_same, fill, run_all};
 use crate::export::{Folder, Stalled, add_ballast};
+use crate::util::noise;
 
 const KEYS: usize = 300;
 
@@ -105,5 +106,31 @@ fn an_export_keeps_the_search_indexes() {
         run(conn, "FT.DROPINDEX books");
         assert!(!folder.export(&server.addr, &[], 0).contains("indexes"));
         assert_eq!(commands().unwrap(), "");
+    });
+}
+
+#[test]
+fn dump_gives_no_payload_that_crashes_a_peer() {
+    alone_and_at_three(|site, server| {
+        let conn = &mut server.conn();
+        conn.args(&[b"XADD", b"stream:0", b"1-1", b"field", &noise(16_378)]);
+        let entries = run(conn, "XRANGE stream:0 - +");
+        // With three servers, some of these go to another node.
+        run_all(conn, (0..9).map(|n| format!("RENAME stream:{n} stream:{}", n + 1)));
+        let refusal = conn.cmd("DUMP stream:9");
+        assert!(matches!(&refusal, Value::Error(it) if it.contains("export-stream-format")));
+
+        let target = Server::lone(&[]);
+        site.run(&format!("import --scan redis://{} {}", server.addr, target.addr)).ok();
+        assert!(run(&mut target.conn(), "XRANGE stream:9 - +") == entries);
+        for format in ["old", "new"] {
+            run(conn, &format!("CONFIG SET export-stream-format {format}"));
+            let payload = wait_ok(|| match conn.cmd("DUMP stream:9") {
+                Value::Bulk(payload) => Ok(payload),
+                other => Err(format!("{other:?}")),
+            });
+            assert_eq!(conn.args(&[b"RESTORE", format.as_bytes(), b"0", &payload]), ok());
+            assert!(run(conn, &format!("XRANGE {format} - +")) == entries);
+        }
     });
 }
