@@ -16,6 +16,7 @@ mod cold_value;
 mod compat;
 mod compression;
 mod content;
+mod cursors;
 mod defragment;
 mod effect;
 mod entry;
@@ -138,6 +139,7 @@ pub struct Store {
     feeds: AtomicUsize,
     pub(crate) is_defragmenting: AtomicBool,
     pub(crate) fills: Fills,
+    pub(crate) scanned: cursors::Scanned,
     pub(crate) compression: Arc<Compression>,
     pub(crate) tier: Arc<Tier>,
     /// The workers that wait for a shard.
@@ -198,6 +200,7 @@ impl Store {
             feeds: AtomicUsize::new(0),
             is_defragmenting: AtomicBool::new(false),
             fills: Fills::default(),
+            scanned: cursors::Scanned::new(),
             compression,
             tier,
             waits,

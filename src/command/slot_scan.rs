@@ -40,6 +40,7 @@ impl SlotScan {
             return Err(slot_is_moving(slot));
         }
         let rules = Some(Rules::generation()).filter(|_| !SlotCursor::is_outdated(cursor));
+        store.scanned.note(fence.epoch(), fence.slots());
         let start = SlotCursor::decode(cursor, store);
         Ok(SlotScan { cluster: cluster.clone(), fence, start, position: start, rules })
     }

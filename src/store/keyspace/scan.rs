@@ -8,7 +8,7 @@ use crate::store::index::{POSITION_IN_SLOT_BITS, position_of};
 use crate::store::sweep::{BUCKETS_PER_STEP, ScanCursor};
 use crate::store::{SHARDS, Store};
 
-/// Where the mark of a cursor begins, and its number of random bits.
+/// Where the mark of a cursor begins, and its number of bits.
 const MARK_AT: u32 = POSITION_IN_SLOT_BITS + SLOTS.ilog2();
 const MARK_BITS: u32 = 15;
 /// The same for the number of the rules, which takes the upper bits of the mark.
@@ -24,8 +24,8 @@ const UNRULED: u64 = 1 << 52;
 /// | 1 | mark    | slot     | position in the slot |
 /// ```
 ///
-/// Each store has its own order within a slot, and recognizes its cursors by their mark. Two stores have the same mark
-/// with a probability of 2^-15.
+/// Each store has its own order within a slot, so it must recognize its cursors. Their mark is the end of the epoch of a
+/// slot table, which gives each slot to only one store.
 ///
 /// Other rules of `colocate` may put keys behind a cursor, so its scan has to begin anew. Once a cluster has changed them,
 /// bit 51 is 0, and the four bits below it tell the rules apart.
@@ -49,9 +49,10 @@ impl SlotCursor {
 
     /// Parses a cursor. One that another store has issued continues at the beginning of its slot.
     pub fn decode(cursor: u64, store: &Store) -> Self {
-        let is_own = cursor >> MARK_AT == mark(store);
+        let slot = Self::slot_of(cursor);
+        let is_own = store.scanned.epochs_of(slot).any(|epoch| cursor >> MARK_AT == mark(epoch));
         let position = if is_own { cursor as u32 % (1 << POSITION_IN_SLOT_BITS) } else { 0 };
-        SlotCursor { slot: Self::slot_of(cursor), position }
+        SlotCursor { slot, position }
     }
 
     /// Returns whether a cursor was issued under other rules than those in force.
@@ -63,7 +64,9 @@ impl SlotCursor {
     /// Returns the cursor for a client, which is 0 only at the end.
     pub fn encode(self, store: &Store) -> u64 {
         let Some(slot) = self.slot() else { return 0 };
-        mark(store) << MARK_AT | u64::from(slot) << POSITION_IN_SLOT_BITS | u64::from(self.position)
+        // At the beginning of a slot, which may be one of another store, the epoch does not matter.
+        let epoch = store.scanned.epochs_of(slot).max().unwrap_or(0);
+        mark(epoch) << MARK_AT | u64::from(slot) << POSITION_IN_SLOT_BITS | u64::from(self.position)
     }
 
     /// Returns the current slot, or `None` at the end.
@@ -72,12 +75,12 @@ impl SlotCursor {
     }
 }
 
-/// Returns the mark of a store's cursors, and the bit above it.
-fn mark(store: &Store) -> u64 {
-    let (random, bits) = (store.hash(b"cursor"), RULES_AT - MARK_AT);
+/// Returns the mark of the cursors under a slot table, and the bit above it.
+fn mark(epoch: u64) -> u64 {
+    let bits = RULES_AT - MARK_AT;
     match rules_mark() {
-        None => (1 << MARK_BITS) | (random % (1 << MARK_BITS)),
-        Some(rules) => (rules << bits) | (random % (1 << bits)),
+        None => (1 << MARK_BITS) | (epoch % (1 << MARK_BITS)),
+        Some(rules) => (rules << bits) | (epoch % (1 << bits)),
     }
 }
 
@@ -133,6 +136,7 @@ impl Keyspace<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::slot::SlotSet;
     use crate::store::{Expiry, Policy, Visited};
     use proptest::prelude::*;
     use std::collections::HashSet;
@@ -176,6 +180,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_the_store_that_had_the_slot_continues_within_it() {
+        let [first, second] = [(); 2].map(|()| store_with(&HashSet::new()));
+        let within = SlotCursor { slot: 5, position: 99 };
+        first.scanned.note(7, &SlotSet::of(5));
+        second.scanned.note(7, &SlotSet::of(6));
+        let cursor = within.encode(&first);
+        for epoch in 8..1000 {
+            second.scanned.note(epoch, &SlotSet::all());
+            assert_eq!(SlotCursor::decode(cursor, &second), SlotCursor::start_of(5));
+        }
+        first.scanned.note(9, &SlotSet::all());
+        assert_eq!(SlotCursor::decode(cursor, &first), within);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(16))]
 
@@ -184,7 +203,7 @@ mod tests {
             let name = |number| format!("{{{}}}:{number}", number % tags).into_bytes();
             let keys: HashSet<Vec<u8>> = (0..keys).map(name).collect();
             let stores = [(); 3].map(|()| store_with(&keys));
-            prop_assume!(mark(&stores[0]) != mark(&stores[1]) && mark(&stores[1]) != mark(&stores[2]));
+            stores.iter().zip(7..).for_each(|(store, epoch)| store.scanned.note(epoch, &SlotSet::all()));
             let in_one = scan(&stores[..1], steps);
             prop_assert_eq!(in_one.len(), keys.len());
             for found in [in_one, scan(&stores, steps)] {

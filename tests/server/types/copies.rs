@@ -5,6 +5,7 @@ use super::run;
 use crate::export::contents::{assert_same, fill, run_all};
 use crate::export::{Folder, Stalled, add_ballast};
 use crate::util::noise;
+use std::collections::HashSet;
 
 const KEYS: usize = 300;
 
@@ -133,4 +134,31 @@ fn dump_gives_no_payload_that_crashes_a_peer() {
             assert!(run(conn, &format!("XRANGE {format} - +")) == entries);
         }
     });
+}
+
+#[test]
+fn a_scan_goes_on_within_a_slot_after_a_failover() {
+    let site = Site::new();
+    let [first, _second, mut third] = site.three("");
+    let conn = &mut first.conn();
+    run_all(conn, (0..12 * KEYS).map(|n| format!("SET {{{}}}:{n} x", n % 12)));
+    let step = |conn: &mut Conn, (cursor, seen): &mut (String, HashSet<String>), count: usize| {
+        let reply = wait_ok(|| match conn.cmd(&format!("SCAN {cursor} COUNT {count}")) {
+            Value::Error(error) => Err(error),
+            reply => Ok(reply),
+        });
+        seen.extend(reply.items()[1].items().iter().map(Value::text));
+        *cursor = reply.items()[0].text();
+        cursor != "0"
+    };
+    // The state of one scan after each of its calls.
+    let (mut scan, mut states) = (("0".to_owned(), HashSet::new()), Vec::new());
+    while step(conn, &mut scan, KEYS / 2) {
+        states.push(scan.clone());
+    }
+    third.kill();
+    for mut scan in states {
+        while step(conn, &mut scan, 9999) {}
+        assert_eq!(scan.1.len(), 12 * KEYS);
+    }
 }
