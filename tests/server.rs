@@ -6,6 +6,7 @@ mod advice;
 mod alone;
 mod aware;
 mod clocks;
+mod crashes;
 mod databases;
 mod disks;
 mod eviction;

@@ -22,6 +22,10 @@ pub(super) fn ping(
     if let Some(why) = cx.server.why_out_of_service().filter(|_| !cx.session.is_internal()) {
         return Err(Error::from(format!("CLUSTERDOWN {why}")));
     }
+    // As in Redis, so that health checks notice. A server of a cluster can still write to the slots of the others.
+    if cx.server.process.is_alone() && cx.server.store.is_none() && !cx.session.is_internal() {
+        cx.server.process.nodes().iter().try_for_each(|node| node.check_saves())?;
+    }
     match args.len() {
         1 | 2 if cx.session.is_only_subscriber() => {
             reply.array(2);

@@ -85,6 +85,11 @@ pub(super) fn apply(
                 ) => *key,
                 _ => {
                     apply_keyless(receiver, &record, &scope, now);
+                    if matches!(record, Record::Flush(None))
+                        && let Some(node) = server.node().filter(|it| it.replication.is_standby())
+                    {
+                        node.saves.note_flush();
+                    }
                     continue;
                 }
             };

@@ -10,7 +10,7 @@ use crate::slot::SlotSet;
 use crate::stats::clock::{SHIFT_MIN_MS, notice_steps, shifted, stepped_ms};
 use crate::stats::now_us;
 use crate::store::DbSet;
-use crate::store::{Feed, Store};
+use crate::store::{Busy, Feed, Store};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::fmt;
@@ -232,6 +232,15 @@ impl Reader {
         let (result, round) = self.feed.between_requests(now, take);
         self.add(round, now);
         result
+    }
+
+    /// Does the same on a worker, unless a script has run for too long.
+    pub(crate) fn cut_unless_busy<T>(&mut self, run: impl FnOnce() -> T) -> Result<T, Busy> {
+        let now = now_us() / 1000;
+        let take = || (run(), self.queue.take());
+        let (result, round) = self.feed.between_requests_unless_busy(now, take)?;
+        self.add(round, now);
+        Ok(result)
     }
 
     fn add(&mut self, mut round: Round, now: u64) {

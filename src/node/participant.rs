@@ -142,7 +142,7 @@ impl Node {
                 }
                 if writes {
                     // The standby was lost after the promise to commit, so this must not count as confirmed.
-                    node.check_writable(&server.config)?;
+                    node.check_kept(server)?;
                 }
                 // The slots may have another owner, so what was read may be stale.
                 return if cluster.has_lease() { Ok(()) } else { Err(NO_LEASE) };
@@ -241,7 +241,7 @@ impl Node {
             return Err(ABORTED);
         }
         if row.has(flag::WRITE) {
-            node.check_writable(&server.config)?;
+            node.check_writable(server)?;
         }
         let is_importing = node.intake.is_on();
         if is_importing {

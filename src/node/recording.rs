@@ -65,9 +65,7 @@ pub(super) fn report(node: &NodeHandle, id: u64, reply: &mut Reply<'_>) -> Resul
     let server = &*node.server;
     match as_owner(server, || node.completions.report(id))? {
         None => reply.int(0),
-        Some(records) if node.check_writable(&server.config).is_ok() => {
-            reply.bulk(records.encoded())
-        }
+        Some(records) if node.check_kept(server).is_ok() => reply.bulk(records.encoded()),
         // The link may have been closed because the log, or a required standby, lacks these writes.
         Some(records) => reply.bulk(records.without_replies().encoded()),
     }
@@ -83,7 +81,7 @@ pub(super) fn outcome(node: &NodeHandle, id: u64, reply: &mut Reply<'_>) -> Resu
         }
         Ok(node.server.waiters.delegated.noted(id))
     })?;
-    match outcome.filter(|it| it.is_empty() || node.check_writable(&node.server.config).is_ok()) {
+    match outcome.filter(|it| it.is_empty() || node.check_kept(&node.server).is_ok()) {
         Some(outcome) => reply.bulk(&outcome),
         None => reply.int(0),
     }

@@ -127,7 +127,7 @@ impl Service for Node {
         {
             return call.reject_request(error.aborting_exec());
         }
-        if let Err(error) = self.node.check_writable(&call.server.config)
+        if let Err(error) = self.node.check_writable(call.server)
             && queued(&queue).any(|(found, _)| found.row.has(flag::WRITE))
         {
             return call.reject_request(error.aborting_exec());
@@ -164,7 +164,7 @@ impl Service for Node {
             };
         }
         if found.row.has(flag::WRITE) && !call.session.is_coordinator() {
-            self.node.check_writable(&self.node.server.config)?;
+            self.node.check_writable(&self.node.server)?;
         }
         if !found.row.has(flag::DENYOOM) {
             return Ok(());
@@ -362,7 +362,7 @@ fn check_write(node: &NodeHandle, call: &Call<'_>, found: Found) -> Result<(), E
     if !found.row.has(flag::WRITE) {
         return Ok(());
     }
-    match node.check_writable(&call.server.config) {
+    match node.check_writable(call.server) {
         Err(error) if !call.session.is_import() || error.kind() == ErrorCode::Misconf => Err(error),
         _ => Ok(()),
     }

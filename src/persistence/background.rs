@@ -9,6 +9,7 @@ use crate::filesystem::{deferred, reserve};
 use crate::slot::SlotSet;
 use crate::state::{NodeHandle, Saved, Server};
 use anyhow::{Context, Result, ensure};
+use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -31,12 +32,21 @@ fn run(node: &NodeHandle) {
         reserve::refill();
         FILE.get().inspect(|file| file.look_for_redis_dump());
         known.remove_superseded(node);
+        if node.log.has_save_failed() && !has_keys(node) {
+            // No save could succeed, and the node must be free to become a standby.
+            node.log.set_save_failed(false);
+        }
         let is_due = || Instant::now() >= retry_at && is_due(node, saved_at.elapsed());
         if !node.saves.await_request(TICK) && !is_due() {
             continue;
         }
         node.saves.begin();
-        let result = save_latest(node).map_err(|error| format!("{error:#}"));
+        let result = save_latest(node);
+        // Other failures, as while slots migrate, say nothing about the disk.
+        if result.as_ref().err().is_none_or(|error| error.chain().any(|it| it.is::<io::Error>())) {
+            node.log.set_save_failed(result.is_err());
+        }
+        let result = result.map_err(|error| format!("{error:#}"));
         match &result {
             Ok(_) => saved_at = Instant::now(),
             Err(_) if is_suspended(node) => {}
@@ -62,8 +72,12 @@ fn is_due(node: &NodeHandle, elapsed: Duration) -> bool {
     let numbers: Vec<u64> = rules.split(' ').filter_map(|word| word.parse().ok()).collect();
     let ripe = numbers.as_chunks().0.iter().filter(|[seconds, _]| elapsed.as_secs() >= *seconds);
     let least = ripe.map(|[_, changes]| *changes).min();
-    let has_new_slots = node.saves.is_outdated.load(Relaxed) && node.replication.has_tenures();
-    let least = if has_new_slots && !numbers.is_empty() { Some(1) } else { least };
+    let least = match numbers.is_empty() {
+        // Writes may be refused until a save succeeds, so no rule would ever ask for it.
+        false if node.log.has_save_failed() || node.saves.is_flush_unsaved() => Some(0),
+        false if node.saves.is_outdated.load(Relaxed) && node.replication.has_tenures() => Some(1),
+        _ => least,
+    };
     least.is_some_and(|least| node.server.unsaved_changes(&node.store.lock_none(0, 0)) >= least)
         && !is_moving(&node.server)
         && has_keys(node)

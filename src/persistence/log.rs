@@ -1,8 +1,10 @@
 //! The log of `appendonly yes`: a snapshot that stays open, and gets the changes in whole rounds. A rewrite is a second
 //! journal reader with a file of its own, which takes the place of the first when it has caught up.
 //!
-//! One thread writes and syncs. Another one makes output wait when the disk holds that up, and a third rewrites.
+//! One thread, the *keeper*, syncs the file and replaces it. It also writes the changes that nobody waits for; the others
+//! are left to [`appender`]. Another thread makes output wait when the syncs fall behind, and one more rewrites.
 
+mod appender;
 mod file;
 
 pub(crate) use file::LOG_ROOM_BYTES;
@@ -13,12 +15,14 @@ use super::{kept, watermark};
 use crate::config::Setting;
 use crate::config::file::named_snapshot;
 use crate::feature::Feature;
-use crate::filesystem::{Draft, deferred, uncache_path};
+use crate::filesystem::{Draft, deferred, uncache, uncache_path};
 use crate::state::durability::replication::Outflow;
 use crate::state::{LogFailure, NodeHandle, Server, SyncPolicy};
 use crate::stats::clock::notice_steps;
 use anyhow::{Context, Result, anyhow, ensure};
-use file::{LogFile, Outdated};
+use appender::{Appender, Files};
+use file::{Caller, LogFile, Outdated};
+use parking_lot::MutexGuard;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{Builder, Scope, ScopedJoinHandle};
@@ -65,9 +69,10 @@ fn start_thread(node: &NodeHandle, mut loaded: Option<Rounds>) -> Result<()> {
     if let Some(rounds) = loaded.take_if(|_| !is_wanted) {
         file::close(node, rounds).context("cannot make the append-only file a snapshot")?;
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let runtimes = [runtime()?, runtime()?];
     let (own, (opened, wait)) = (node.clone(), sync_channel(1));
-    let run = move || run(&own, &runtime, is_wanted.then_some(Start { loaded, opened }));
+    let run = move || run(&own, &runtimes, is_wanted.then_some(Start { loaded, opened }));
     *node.log.thread.lock() = Some(Builder::new().name("log".to_owned()).spawn(run)?);
     if is_wanted { wait.recv()? } else { Ok(()) }
 }
@@ -86,14 +91,15 @@ struct Start {
     opened: SyncSender<Result<()>>,
 }
 
-fn run(node: &NodeHandle, runtime: &Runtime, mut start: Option<Start>) -> bool {
+fn run(node: &NodeHandle, [runtime, appending]: &[Runtime; 2], mut start: Option<Start>) -> bool {
     let mut is_whole = false;
     while start.is_some() || !node.log.is_ending.load(SeqCst) {
         if start.is_none() && !is_wanted(&node.server) {
             runtime.block_on(node.log.changed.notified());
             continue;
         }
-        let outflow = node.log.begin();
+        let appender = Appender::begin(node);
+        let outflow = &*appender.synced;
         is_whole = std::thread::scope(|scope| {
             let watch = || {
                 while !outflow.is_over() {
@@ -102,16 +108,16 @@ fn run(node: &NodeHandle, runtime: &Runtime, mut start: Option<Start>) -> bool {
                 }
             };
             let watcher = scope.spawn(watch);
+            scope.spawn(|| appender.run(appending));
             let now = Instant::now();
-            let (file, rewrite, synced_at, retry_at) = (None, None, now, now);
             let mut keeper = Keeper {
                 node,
-                outflow: &outflow,
-                file,
+                outflow,
+                appender: &appender,
                 unnamed: None,
-                rewrite,
-                synced_at,
-                retry_at,
+                rewrite: None,
+                synced_at: now,
+                retry_at: now,
             };
             let is_open = start.take().is_none_or(|Start { loaded, opened }| {
                 let result = keeper.open(loaded).with_context(|| failed(node));
@@ -122,6 +128,7 @@ fn run(node: &NodeHandle, runtime: &Runtime, mut start: Option<Start>) -> bool {
             let is_whole = is_open && keeper.run(runtime, scope);
             node.log.end(&node.replication);
             watcher.thread().unpark();
+            appender.output.wanted.notify_one();
             is_whole
         });
     }
@@ -133,13 +140,20 @@ fn failed(node: &NodeHandle) -> String {
     format!("cannot write {}", directory.join(LOG).display())
 }
 
+/// Lets other threads append while the keeper waits for the disk.
+fn await_disk<T>(files: &mut MutexGuard<'_, Files>, call: impl FnOnce() -> T) -> T {
+    files.is_syncing = true;
+    let result = MutexGuard::unlocked(files, call);
+    files.is_syncing = false;
+    result
+}
+
 /// Keeps a log from when it is turned on until it is turned off, or the node ends.
 struct Keeper<'scope, 'env> {
     node: &'env NodeHandle,
     outflow: &'env Outflow,
-    /// `None` before the first rewrite, and after a failure.
-    file: Option<LogFile>,
-    /// Set until that has a state which could be loaded.
+    appender: &'env Appender,
+    /// Set until the current file has a state which could be loaded.
     unnamed: Option<Draft>,
     rewrite: Option<ScopedJoinHandle<'scope, Result<(LogFile, Draft)>>>,
     /// When the last sync began, and when a rewrite may be tried again.
@@ -151,7 +165,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     fn open(&mut self, loaded: Option<Rounds>) -> Result<()> {
         let (node, outflow) = (self.node, self.outflow);
         if let Some(rounds) = loaded {
-            self.file = Some(LogFile::resume(node, outflow, rounds)?);
+            self.set_file(LogFile::resume(node, outflow, rounds)?, None);
         } else {
             let check = || {
                 crate::stats::progress::note("writing the append-only file");
@@ -159,7 +173,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             };
             let (mut file, draft) = LogFile::draft(node, &check)?;
             file.complete(node, outflow)?;
-            (self.file, self.unnamed) = (Some(file), Some(draft));
+            self.set_file(file, Some(draft));
         }
         self.write(true)?;
         self.note_newest();
@@ -167,12 +181,29 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         Ok(())
     }
 
+    fn set_file(&mut self, file: LogFile, unnamed: Option<Draft>) {
+        let mut files = self.appender.files.lock();
+        (files.current, files.is_named) = (Some(file), unnamed.is_none());
+        self.unnamed = unnamed;
+    }
+
+    /// Removes the files, and returns the current one.
+    fn take_file(&mut self) -> Option<LogFile> {
+        self.unnamed = None;
+        let files = std::mem::take(&mut *self.appender.files.lock());
+        files.current
+    }
+
+    fn look<T>(&self, at: impl FnOnce(&LogFile) -> T) -> Option<T> {
+        self.appender.files.lock().current.as_ref().map(at)
+    }
+
     /// Returns whether the log has all keys at the end of the node.
     fn run(mut self, runtime: &Runtime, scope: &'scope Scope<'scope, 'env>) -> bool {
         let node = self.node;
         let mut last_saves = None;
         loop {
-            let is_idle = self.file.as_ref().is_some_and(|it| it.round.1.elapsed() >= SECOND);
+            let is_idle = self.look(|file| file.round.1.elapsed() >= SECOND) == Some(true);
             let is_awaited = runtime.block_on(async {
                 tokio::select! {
                     biased;
@@ -207,25 +238,57 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
 
     /// Writes what has changed, and syncs if that is due, or somebody waits for it.
     fn write(&mut self, is_awaited: bool) -> Result<()> {
-        let (node, Some(file)) = (self.node, &mut self.file) else { return Ok(()) };
+        let appender = self.appender;
+        let mut files = appender.files.lock();
+        let written = match files.error.take() {
+            Some(error) => Err(error),
+            None => self.append(&mut files, is_awaited),
+        };
+        let synced = written.and_then(|()| self.sync(&mut files, is_awaited));
+        synced.inspect_err(|_| files.is_named = false)
+    }
+
+    fn append(&self, files: &mut Files, is_awaited: bool) -> Result<()> {
+        let (node, Some(file)) = (self.node, &mut files.current) else { return Ok(()) };
         file.journal.record_uses(node.server.metadata.supports(Feature::RecordedUses));
         // Nobody waits for the records of reads, so these are written once a second.
         let has_uses =
             file.journal.has_records() && (is_awaited || file.round.1.elapsed() >= SECOND);
         if file.is_behind(self.outflow) || has_uses {
-            file.append(node, self.outflow)?;
+            self.appender.append(files, Caller::Log)?;
         } else if !is_awaited {
             file.attest()?;
         }
+        Ok(())
+    }
+
+    fn sync(&mut self, files: &mut MutexGuard<'_, Files>, is_awaited: bool) -> Result<()> {
+        let (node, Some(file)) = (self.node, &mut files.current) else { return Ok(()) };
         let is_due = match node.server.config.choice_of(Setting::Appendfsync) {
             _ if node.log.is_strict() || self.unnamed.is_some() => true,
             SyncPolicy::Always => true,
             SyncPolicy::EverySecond => self.synced_at.elapsed() >= SECOND,
             SyncPolicy::Never => false,
         };
-        if !file.is_synced() && (is_due || is_awaited) {
+        let needs_sync = !file.is_synced() && (is_due || is_awaited) || file.has_piled_up();
+        let (round, was_strict, is_synced) =
+            (file.round, file.is_strict, needs_sync || file.is_synced());
+        let mut ended = None;
+        if needs_sync {
             self.synced_at = Instant::now();
-            file.sync()?;
+            let syncing = file.begin_sync()?;
+            ended = Some((await_disk(files, || syncing.run()), syncing));
+        } else if let Some(cached) = file.take_cached() {
+            await_disk(files, || uncache(&cached));
+        }
+        let Files { current: Some(file), is_named, error, .. } = &mut **files else {
+            return Ok(());
+        };
+        if let Some((result, syncing)) = ended {
+            file.end_sync(&syncing, result)?;
+        }
+        if let Some(error) = error.take() {
+            return Err(error);
         }
         if let Some(draft) = self.unnamed.take_if(|_| file.is_marked()) {
             if node.server.member().is_some() {
@@ -234,42 +297,29 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
             }
             watermark::lower(&directory::of(node)?.join(LOG), file.unix_ms());
             draft.commit()?;
+            *is_named = true;
             node.log.is_left_over.store(false, SeqCst);
             *node.saves.newest.lock() = file.note().map(|note| note.provenance);
         }
-        if file.is_synced() {
-            node.log.note_synced(file.round, file.is_strict);
+        if is_synced {
+            // A round that was appended during the sync may have made the promise.
+            node.log.note_synced(round, was_strict || file.is_strict);
         }
-        let failure = file.reserve().err().map(|error| LogFailure::Full(error.to_string()));
-        let sizes = (file.bytes(), file.base_bytes);
-        let before = node.log.update(|status| {
-            (status.bytes, status.base_bytes) = sizes;
-            status.backlog = file.journal.backlog();
-            std::mem::replace(&mut status.failure, failure.clone())
-        });
-        match failure {
-            Some(LogFailure::Full(why)) if before.is_none() => {
-                tracing::error!("{}: {why}; writes are refused until there is room", failed(node));
-            }
-            None if before.is_some() => {
-                tracing::info!("the append-only file works again: writes are accepted")
-            }
-            _ => {}
-        }
+        self.appender.report(file);
         Ok(())
     }
 
-    /// Records how far the file reaches, which must be synced.
+    /// Records how far the file is synced.
     fn set_watermark(&self) {
-        let file = self.file.as_ref().filter(|_| self.unnamed.is_none());
-        if let Some((file, directory)) = file.zip(self.node.saves.directory()) {
-            watermark::set(&directory.join(LOG), file.unix_ms());
+        let unix_ms = self.look(LogFile::unix_ms).filter(|_| self.unnamed.is_none());
+        if let Some((unix_ms, directory)) = unix_ms.zip(self.node.saves.directory()) {
+            watermark::set(&directory.join(LOG), unix_ms);
         }
     }
 
     /// Has the files removed that the log supersedes.
     fn note_newest(&self) {
-        let note = self.file.as_ref().and_then(LogFile::note);
+        let note = self.look(LogFile::note).flatten();
         *self.node.saves.newest.lock() = note.map(|note| note.provenance);
     }
 
@@ -280,9 +330,9 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         }
         // The new file needs the name of this one's draft.
         drop(self.rewrite.take().map(ScopedJoinHandle::join));
-        drop(self.file.take().map(LogFile::finish));
-        (self.unnamed, self.retry_at) = (None, Instant::now());
         self.outflow.rounds.mark_all_keys();
+        drop(self.take_file().map(LogFile::finish));
+        self.retry_at = Instant::now();
     }
 
     /// Gives the file up. It keeps its whole rounds until a rewrite replaces it.
@@ -294,13 +344,14 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         self.outflow.rounds.close();
         self.outflow.rounds.mark_all_keys();
         self.node.regulate_log(&self.node.server.config);
-        (self.file, self.unnamed, self.retry_at) = (None, None, Instant::now() + SECOND);
+        drop(self.take_file());
+        self.retry_at = Instant::now() + SECOND;
     }
 
     /// Returns whether a rewrite is about to correct the file's deadlines after a step of the system's clock.
     fn awaits_new_clock(&self) -> bool {
         notice_steps();
-        self.file.as_ref().is_some_and(|file| file.journal.has_old_clock())
+        self.look(|file| file.journal.has_old_clock()) == Some(true)
             && (self.rewrite.is_some() || self.is_rewrite_due())
     }
 
@@ -322,9 +373,10 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         };
         // After a step of the system's clock, the next process would misread the deadlines in the file.
         let is_stale = |file: &LogFile| has_grown(file) || file.journal.has_old_clock();
+        let is_stale = self.look(is_stale);
         let is_due = self.node.log.update(|status| status.is_rewrite_requested)
-            || Instant::now() >= self.retry_at && self.file.as_ref().is_none_or(is_stale);
-        is_due && self.unnamed.is_none() && (self.file.is_none() || has_keys())
+            || Instant::now() >= self.retry_at && is_stale != Some(false);
+        is_due && self.unnamed.is_none() && (is_stale.is_none() || has_keys())
     }
 
     /// Begins or ends a rewrite.
@@ -357,24 +409,41 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         if file.is_marked() {
             watermark::lower(&directory::of(self.node)?.join(LOG), file.unix_ms());
         }
-        if self.file.is_none() {
-            (self.file, self.unnamed) = (Some(file), Some(draft));
-        } else if !file.is_marked() {
-            return Err(anyhow!(Outdated));
-        } else if let Err(error) = draft.commit() {
-            // Either file may have the name now.
-            let error = error.into();
-            if self.node.log.status().is_open {
-                self.fail(&error);
-            }
-            return Err(error);
+        if self.look(|_| ()).is_none() {
+            self.set_file(file, Some(draft));
+        } else if file.is_marked() {
+            self.rename(file, draft)?;
         } else {
-            tracing::info!(bytes = file.bytes(), "append-only file rewritten");
-            self.file = Some(file);
+            return Err(anyhow!(Outdated));
         }
         let written = self.write(true);
         self.node.regulate_log(&self.node.server.config);
-        written.inspect_err(|error| self.give_up(error))
+        // Until now, output may not have waited for the log.
+        written.and_then(|()| self.write(false)).inspect_err(|error| self.give_up(error))
+    }
+
+    /// Gives a rewritten file the name of the current one. Both get the rounds meanwhile, so output need not wait.
+    fn rename(&mut self, mut file: LogFile, draft: Draft) -> Result<()> {
+        let appender = self.appender;
+        let mut files = appender.files.lock();
+        file.append(self.node, self.outflow, Caller::Log)?;
+        let bytes = file.bytes();
+        files.next = Some(file);
+        let renamed = await_disk(&mut files, || draft.commit());
+        let next = files.next.take();
+        if let Err(error) = renamed {
+            // Either file may have the name now.
+            files.is_named = false;
+            drop(files);
+            let error = error.into();
+            self.fail(&error);
+            return Err(error);
+        }
+        let old = std::mem::replace(&mut files.current, next);
+        // Closing the old file frees its blocks.
+        await_disk(&mut files, || drop(old));
+        tracing::info!(bytes, "append-only file rewritten");
+        Ok(())
     }
 
     fn end_rewrite(&mut self, result: Result<()>) {
@@ -398,13 +467,15 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     }
 
     /// Leaves the log to the next process, or else makes it the latest snapshot. Returns whether that process finds all keys.
-    fn end(self, is_ending: bool) -> bool {
+    fn end(mut self, is_ending: bool) -> bool {
         let node = self.node;
         node.log.update(|status| {
             (status.is_rewrite_requested, status.rewriting_since) = (false, None);
             status.failed_rewrites = 0;
         });
-        let end = || match self.file.filter(|_| self.unnamed.is_none()) {
+        let is_named = std::mem::take(&mut self.appender.files.lock().is_named);
+        let file = self.take_file().filter(|_| is_named);
+        let end = || match file {
             Some(file) if is_ending => anyhow::Ok(file.finish().map(|()| true)?),
             None if is_ending => Ok(false),
             file => {

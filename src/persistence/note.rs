@@ -85,6 +85,12 @@ pub(super) fn pieces(server: &Server, view: &View, source: Source) -> Option<Fra
     Some(pieces)
 }
 
+/// Returns whether two notes differ in nothing but their position.
+pub(super) fn are_alike(one: &Frames, other: &Frames) -> bool {
+    let counts = |(subject, _): &(&Subject, &Arc<[u8]>)| subject.0 != Kind::Position as u8 + 1;
+    one.iter().filter(counts).eq(other.iter().filter(counts))
+}
+
 fn head(provenance: &Provenance) -> Arc<[u8]> {
     [TAG, &serde_json::to_vec(provenance).unwrap_or_default(), b"\n"].concat().into()
 }

@@ -94,7 +94,7 @@ impl LocalNode {
         Ref::filter_map(known.borrow(), Option::as_ref).ok()
     }
 
-    /// Returns whether neither a failover nor a power cut can take back what was just read of the key with this hash.
+    /// Returns whether neither a failover nor a crash can take back what was just read of the key with this hash.
     #[inline]
     fn is_confirmed(&self, hash: u64) -> bool {
         Keeper::ALL.into_iter().all(|keeper| self.awaited(keeper).is_none_or(|it| it.has_key(hash)))

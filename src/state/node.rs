@@ -11,7 +11,6 @@ use super::transactions::ledger::Ledger;
 use crate::cluster::Imports;
 use crate::config::{Config, Setting};
 use crate::journal::Reader;
-use crate::resp::Error;
 use crate::stats::Histogram;
 use crate::store::Store;
 use parking_lot::Mutex;
@@ -65,13 +64,6 @@ impl<S> State<S> {
             local_coordinator: OnceLock::new(),
             store,
         })
-    }
-
-    /// Checks that this node is no standby, has those that `min-replicas-to-write` asks for, and can write its log.
-    #[inline(always)]
-    pub(crate) fn check_writable(&self, config: &Config) -> Result<(), Error> {
-        self.log.check_writable()?;
-        self.replication.check_writable(config.min_replicas_to_write())
     }
 
     /// Makes output wait for the log, or not.

@@ -1,5 +1,6 @@
 //! Commands for the whole server: DBSIZE, INFO, MEMORY, flushing, shutdown.
 
+use super::saving::can_save;
 use crate::command::flushing::Flushing;
 use crate::command::options::int;
 use crate::command::row::Context;
@@ -11,7 +12,7 @@ use crate::inspect::doctor;
 use crate::inspect::info;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::modules;
-use crate::state::{AtStop, Role};
+use crate::state::{AtStop, Exposure, NodeState, Role};
 use crate::stats::process;
 use crate::stats::unix_us;
 use crate::store::Access;
@@ -40,9 +41,12 @@ pub(crate) fn flushall(
     check_flush(args)?;
     let _flushing = Flushing::note(cx, crate::store::DbSet::MAX)?;
     cx.keyspace.try_flush(None);
-    // As in Redis, so that a crash does not bring the keys back.
-    if let Some(node) = cx.server.node().filter(|_| !cx.server.save_rules().is_empty()) {
-        node.saves.request(None);
+    // As in Redis, the reply waits for a snapshot, so that a crash does not bring the keys back.
+    let saves = |node: &&NodeState| can_save(node) && !cx.server.save_rules().is_empty();
+    if let Some(node) = cx.server.node().filter(saves) {
+        node.saves.note_flush();
+        node.saves.request_for_output();
+        cx.session.exposure.bits |= Exposure::SAVED;
     }
     reply.ok();
     Ok(())

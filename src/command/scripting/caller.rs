@@ -397,5 +397,5 @@ impl Host for ScriptHost<'_, '_, '_> {
 /// Refuses the writes of a script if its node could not keep them.
 #[inline]
 fn check_writable(server: &Server) -> Result<(), Error> {
-    server.node().map_or(Ok(()), |node| node.check_writable(&server.config))
+    server.node().map_or(Ok(()), |node| node.check_writable(server))
 }

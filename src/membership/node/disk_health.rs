@@ -40,7 +40,10 @@ impl DiskHealth {
                 is_nearly_full.store(free.is_some_and(|free| free < needed), Relaxed);
             }));
         }
-        if node.log.status().failure.is_some() || deferred::is_active() {
+        if node.log.status().failure.is_some()
+            || deferred::is_active()
+            || node.server.check_saves().is_err()
+        {
             if now_ms >= self.failing_until_ms {
                 self.distrust_ms = (2 * self.distrust_ms).clamp(DISTRUST_MS, DISTRUST_MAX_MS);
             }

@@ -41,8 +41,35 @@ impl std::fmt::Display for Outdated {
     }
 }
 
+/// Who appends a round.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Caller {
+    /// A thread of the log.
+    Log,
+    /// A thread whose output waits. It must not wait for a standby's round or a busy script.
+    Waiter,
+}
+
+/// A sync of all that a file had at some moment. Rounds may be appended while it runs.
+pub(super) struct Syncing {
+    file: Arc<File>,
+    bytes: u64,
+    unix_ms: u64,
+    uncaches: bool,
+}
+
+impl Syncing {
+    pub(super) fn run(&self) -> io::Result<()> {
+        self.file.sync_data()?;
+        if self.uncaches {
+            uncache(&self.file);
+        }
+        Ok(())
+    }
+}
+
 pub(super) struct LogFile {
-    file: File,
+    file: Arc<File>,
     writer: Writer<BufWriter<File>>,
     pub(super) journal: journal::Reader,
     block: Vec<u8>,
@@ -62,6 +89,9 @@ pub(super) struct LogFile {
     pub(super) base_bytes: u64,
     rounds_bytes: u64,
     synced_bytes: u64,
+    /// The time of the last synced mark.
+    synced_unix_ms: u64,
+    uncached_bytes: u64,
     reserved_bytes: u64,
 }
 
@@ -103,8 +133,10 @@ impl LogFile {
             base_bytes: 0,
             rounds_bytes: 0,
             synced_bytes: 0,
+            synced_unix_ms: 0,
+            uncached_bytes: 0,
             reserved_bytes: 0,
-            file,
+            file: Arc::new(file),
             writer,
         }
     }
@@ -119,7 +151,8 @@ impl LogFile {
         changes(&node.server, &mut log.libraries);
         (log.base_bytes, log.synced_bytes) = (rounds.base_bytes, rounds.bytes);
         (log.mark, log.marked_bytes, log.pieces) = (rounds.last, rounds.bytes, rounds.pieces);
-        log.append(node, outflow).map(|()| log)
+        log.synced_unix_ms = log.mark.unix_ms;
+        log.append(node, outflow, Caller::Log).map(|_| log)
     }
 
     /// Writes all keys to a new file, while they change. An error of `check` cancels that.
@@ -149,7 +182,7 @@ impl LogFile {
     /// Ends the first round of a draft. From then on it is synced as far as the old file is, and further.
     pub(super) fn complete(&mut self, node: &NodeHandle, outflow: &Outflow) -> Result<()> {
         self.journal.mark_changes(outflow.rounds.clone());
-        self.append(node, outflow)?;
+        self.append(node, outflow, Caller::Log)?;
         Ok(self.sync()?)
     }
 
@@ -158,9 +191,9 @@ impl LogFile {
         self.marked_bytes > 0
     }
 
-    /// Returns the time of its last state that could be loaded.
+    /// Returns the time of its last state that could be loaded after a power cut.
     pub(super) fn unix_ms(&self) -> u64 {
-        self.mark.unix_ms
+        self.synced_unix_ms
     }
 
     pub(super) fn note(&self) -> Option<Note> {
@@ -185,19 +218,40 @@ impl LogFile {
         self.synced_bytes >= self.rounds_bytes
     }
 
-    /// Writes the changes so far as a round. After an error, the file cannot be continued.
-    pub(super) fn append(&mut self, node: &NodeHandle, outflow: &Outflow) -> Result<()> {
+    /// Returns whether so many records without a mark are not synced that a later sync would take long.
+    pub(super) fn has_piled_up(&self) -> bool {
+        self.bytes() > self.marked_bytes && self.bytes() >= self.synced_bytes + STEP_BYTES
+    }
+
+    /// Writes the changes so far as a round, and returns its number, or `None` if the caller would have to wait. After an
+    /// error, the file cannot be continued.
+    pub(super) fn append(
+        &mut self,
+        node: &NodeHandle,
+        outflow: &Outflow,
+        caller: Caller,
+    ) -> Result<Option<u64>> {
         let (journal, libraries) = (&mut self.journal, &mut self.libraries);
         // A standby's rounds end where those of its owner do.
-        let copied = node.replication.copied.blocking_lock();
+        let copied = match caller {
+            Caller::Log => Ok(node.replication.copied.blocking_lock()),
+            Caller::Waiter => node.replication.copied.try_lock(),
+        };
+        let Ok(copied) = copied else { return Ok(None) };
         let is_strict = node.server.member().is_some()
             && node.log.promise(node.server.config.choice_of(Setting::Appendfsync));
-        let (round, notices, view) = journal.cut(|| {
+        let close = || {
             check_whole(node)?;
             let round = (outflow.rounds.close(), Instant::now());
             anyhow::Ok((round, changes(&node.server, libraries), node.replication.estate.view()))
-        })?;
+        };
+        let closed = match caller {
+            Caller::Log => Ok(journal.cut(close)),
+            Caller::Waiter => journal.cut_unless_busy(close),
+        };
         drop(copied);
+        let Ok(closed) = closed else { return Ok(None) };
+        let (round, notices, view) = closed?;
         ensure!(view.generation == self.generation, Outdated);
         drain(journal, &mut self.block, &mut self.writer, &|| Ok(()))?;
         // If the round gets no mark, `attest` must see by the size of the file that records follow the last one.
@@ -206,11 +260,15 @@ impl LogFile {
         let source = if is_strict { Source::SyncedLog } else { Source::Log };
         let Some(pieces) = note::pieces(&node.server, &view, source) else {
             self.round = round;
-            if self.bytes() >= self.synced_bytes + STEP_BYTES {
-                self.sync()?;
-            }
-            return Ok(());
+            return Ok(Some(round.0));
         };
+        // Each message for a subscriber asks for a round, which mostly is empty. The keeper's next round stands for all these.
+        if caller == Caller::Waiter
+            && self.bytes() == self.marked_bytes
+            && note::are_alike(&self.pieces, &pieces)
+        {
+            return Ok(Some(round.0));
+        }
         for (subject, piece) in pieces.iter().filter(|&(at, it)| self.pieces.get(at) != Some(it)) {
             self.writer.piece(*subject, piece)?;
         }
@@ -221,32 +279,42 @@ impl LogFile {
         (self.mark.used_memory, self.mark.maxmemory) = (occupancy.used, occupancy.limit);
         (self.mark.unix_ms, self.mark.synced) = (self.journal.now_ms(), self.synced_bytes);
         self.writer.mark(self.mark)?;
-        // Under `appendfsync no`, nothing else removes the file from the page cache.
-        if self.bytes() >= self.synced_bytes + STEP_BYTES
-            && self.bytes() / STEP_BYTES != self.marked_bytes / STEP_BYTES
-        {
-            uncache(&self.file);
-        }
         if !self.is_marked() {
             self.base_bytes = self.bytes();
         }
         (self.round, self.rounds_bytes, self.marked_bytes) = (round, self.bytes(), self.bytes());
         (self.pieces, self.is_strict) = (pieces, is_strict);
-        Ok(())
+        Ok(Some(round.0))
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        let syncing = self.begin_sync()?;
+        self.end_sync(&syncing, syncing.run())
+    }
+
+    pub(super) fn begin_sync(&mut self) -> io::Result<Syncing> {
+        self.writer.flush()?;
+        let (bytes, unix_ms) = (self.bytes(), self.mark.unix_ms);
+        let uncaches = bytes / CACHED_BYTES != self.synced_bytes / CACHED_BYTES;
+        Ok(Syncing { file: self.file.clone(), bytes, unix_ms, uncaches })
     }
 
     /// After an error, nobody knows what the disk has.
-    pub(super) fn sync(&mut self) -> io::Result<()> {
-        self.writer.flush()?;
-        self.file.sync_data().inspect_err(|_| {
+    pub(super) fn end_sync(&mut self, syncing: &Syncing, result: io::Result<()>) -> io::Result<()> {
+        result.inspect_err(|_| {
             // The next process would take what is only in the page cache for durable.
             drop(self.file.set_len(self.synced_bytes));
         })?;
-        if self.bytes() / CACHED_BYTES != self.synced_bytes / CACHED_BYTES {
-            uncache(&self.file);
-        }
-        self.synced_bytes = self.bytes();
+        (self.synced_bytes, self.synced_unix_ms) = (syncing.bytes, syncing.unix_ms);
         Ok(())
+    }
+
+    /// Returns the file whenever it is due to be removed from the page cache. Under `appendfsync no`, no sync does that.
+    pub(super) fn take_cached(&mut self) -> Option<Arc<File>> {
+        (self.bytes() >= self.synced_bytes.max(self.uncached_bytes) + STEP_BYTES).then(|| {
+            self.uncached_bytes = self.bytes();
+            self.file.clone()
+        })
     }
 
     /// Records that the last round is synced, so that damage to it is not taken for the work of a power cut.
@@ -260,9 +328,13 @@ impl LogFile {
         Ok(())
     }
 
+    pub(super) fn has_reserve(&self) -> bool {
+        self.reserved_bytes >= self.bytes() + RESERVE_BYTES
+    }
+
     /// Fails if the disk has no room for the reserve.
     pub(super) fn reserve(&mut self) -> io::Result<()> {
-        if self.reserved_bytes < self.bytes() + RESERVE_BYTES {
+        if !self.has_reserve() {
             let room = self.bytes()..self.bytes() + LOG_ROOM_BYTES;
             allocate(&self.file, FallocateFlags::KEEP_SIZE, room)?;
             self.reserved_bytes = self.bytes() + LOG_ROOM_BYTES;

@@ -1,5 +1,6 @@
-//! Holds output back until the standby and the log of a node have all that the output may reveal. Requests are executed
-//! meanwhile. This serves the connections of a node, and those of a coordinator whose local nodes execute their requests.
+//! Holds output back until the standby and the log of a node have all that the output may reveal, and after FLUSHALL
+//! until a snapshot is saved. Requests are executed meanwhile. This serves the connections of a node, and those of a
+//! coordinator whose local nodes execute their requests.
 //!
 //! Requests note in their session what they expose. Before new output is written, it gets a *hold* for each round of the
 //! journal that it needs: no byte from there on leaves until that round is confirmed. The output stays among the ready
@@ -66,7 +67,7 @@ struct Group {
 }
 
 /// The groups of a worker. One task waits for each, since each wake by another thread is a system call. That task also
-/// asks for the round, after the connections that are ready now have added to it.
+/// asks for the round, or writes it to the log, after the connections that are ready now have added to it.
 #[derive(Default)]
 pub(super) struct Waiting(RefCell<Vec<Weak<Group>>>);
 
@@ -174,6 +175,11 @@ impl<S: Service> Connection<S> {
         let is_under_way = !Self::FORWARDS || exposure.has(Exposure::UNDER_WAY);
         if !is_under_way || self.replies.borrow().waiting() == 0 {
             self.session.exposure = Exposure::default();
+        }
+        if exposure.has(Exposure::SAVED) {
+            for outflow in worker.nodes.all().iter().filter_map(|it| it.handle.saves.outflow()) {
+                self.add_hold(&outflow, Exposure::default(), false, waker);
+            }
         }
         let mut nodes =
             worker.nodes.all().iter().filter(|it| !Self::FORWARDS || exposure.nodes & it.bit != 0);

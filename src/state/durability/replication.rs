@@ -8,7 +8,7 @@ mod status;
 
 pub(crate) use estate::{Estate, Frames, Subject, View, next_position};
 pub(crate) use notes::{Kind, Noted, Notes};
-pub(crate) use outflow::{Outflow, Verdict};
+pub(crate) use outflow::{Outflow, SendHere, Verdict};
 pub(crate) use status::{Phase, Status};
 
 use crate::cluster::now_ms;

@@ -1,11 +1,12 @@
 //! What commands and the thread that writes snapshots share: requests to save, progress and results.
 
+use super::replication::Outflow;
 use crate::cluster::failover::tenures::Provenance;
 use crate::filesystem::deferred;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -71,6 +72,14 @@ struct State {
     /// Who waits for the next save, and for the one that is running.
     next: Vec<Waiter>,
     running: Vec<Waiter>,
+    /// Each save is a round, which is acknowledged even if the save fails. `None` until output waits for one.
+    outflow: Option<Arc<Outflow>>,
+    /// The round of the running save.
+    round: u64,
+    /// How often all keys were flushed: so far, before the running save, and before the last one that has succeeded.
+    flushes: u64,
+    running_flushes: u64,
+    saved_flushes: u64,
 }
 
 /// The snapshots of a node.
@@ -121,6 +130,28 @@ impl Saves {
         self.requested.notify_one();
     }
 
+    /// Records that all keys were flushed. A node with rules saves as soon as it can, so that no crash brings them back.
+    pub(crate) fn note_flush(&self) {
+        self.state().flushes += 1;
+    }
+
+    pub(crate) fn is_flush_unsaved(&self) -> bool {
+        let state = self.state();
+        state.flushes > state.saved_flushes
+    }
+
+    /// Asks for a save, and marks its round in [`Saves::outflow`].
+    pub(crate) fn request_for_output(&self) {
+        let mut state = self.state();
+        state.outflow.get_or_insert_with(|| Arc::new(Outflow::new(0))).rounds.mark();
+        state.status.is_requested = true;
+        self.requested.notify_one();
+    }
+
+    pub(crate) fn outflow(&self) -> Option<Arc<Outflow>> {
+        self.state().outflow.clone()
+    }
+
     /// Returns whether a save is requested within this time.
     pub(crate) fn await_request(&self, most: Duration) -> bool {
         let is_idle = |state: &mut State| !state.status.is_requested;
@@ -133,21 +164,26 @@ impl Saves {
         let mut state = self.state();
         (state.status.is_requested, state.status.running_since) = (false, Some(Instant::now()));
         state.running = std::mem::take(&mut state.next);
+        state.round = state.outflow.as_ref().map_or(0, |outflow| outflow.rounds.close());
+        state.running_flushes = state.flushes;
         self.set_visited(0);
     }
 
     /// Ends it, with the reason if it has failed.
     pub(crate) fn end(&self, result: &Result<Saved, String>) {
-        let State { status, running, .. } = &mut *self.state();
+        let State { status, running, outflow, round, running_flushes, saved_flushes, .. } =
+            &mut *self.state();
         status.duration = status.running_since.take().map(|since| since.elapsed());
         status.has_failed = result.is_err();
         match result {
             Ok(saved) => {
                 (status.last, status.changes) = (Some(*saved), saved.changes);
                 status.saves += 1;
+                *saved_flushes = *running_flushes;
             }
             Err(_) => status.failures += 1,
         }
+        outflow.iter().for_each(|outflow| outflow.acknowledge(*round));
         for waiter in running.drain(..) {
             // Its worker may have ended.
             drop(waiter.send(result.clone().map(drop)));

@@ -5,7 +5,7 @@ use crate::store::DbSet;
 use crate::store::journal::ChangedKey;
 use crate::store::journal::{Change, Recorder, Tap, Taps};
 use crate::store::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
-use crate::store::{LazyValue, SHARDS, Shard, Store};
+use crate::store::{Busy, LazyValue, SHARDS, Shard, Store};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -135,6 +135,17 @@ impl Feed {
         let mut keyspace = self.store.lock_all(0, now);
         keyspace.close_changes();
         run()
+    }
+
+    /// Does the same on a worker, unless a script has run for too long.
+    pub(crate) fn between_requests_unless_busy<T>(
+        &self,
+        now: u64,
+        run: impl FnOnce() -> T,
+    ) -> Result<T, Busy> {
+        let mut keyspace = self.store.request_all(0, now)?;
+        keyspace.close_changes();
+        Ok(run())
     }
 
     /// Returns the time up to which deadlines are final. Imports and transactions execute commands at earlier times.

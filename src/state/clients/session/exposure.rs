@@ -21,6 +21,8 @@ impl Exposure {
     pub(crate) const DURABLE: u8 = 16;
     /// A local node is still executing the request, whose reply may reveal later changes.
     pub(crate) const UNDER_WAY: u8 = 32;
+    /// A flush, for which a node has asked for a snapshot.
+    pub(crate) const SAVED: u8 = 64;
 
     #[inline(always)]
     pub(crate) fn has(self, bits: u8) -> bool {

@@ -21,11 +21,15 @@ pub(crate) enum Verdict {
     Lost,
 }
 
+/// Lets a waiter have its round sent without waking the sender. Returns false if it cannot.
+pub(crate) type SendHere = Box<dyn Fn() -> bool + Send + Sync>;
+
 pub(crate) struct Outflow {
     pub(crate) number: u64,
     pub(crate) rounds: Arc<Rounds>,
     /// Wakes the sender.
     pub(crate) wanted: Notify,
+    send_here: Option<SendHere>,
     /// The frames of the open round's notes.
     notes: Mutex<Result<Vec<u8>, Overflow>>,
     /// The last round with each verdict.
@@ -41,12 +45,19 @@ impl Outflow {
             number,
             rounds: Arc::default(),
             wanted: Notify::new(),
+            send_here: None,
             notes: Mutex::new(Ok(Vec::new())),
             acknowledged: AtomicU64::new(0),
             lost: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
             decided: Notify::new(),
         }
+    }
+
+    /// Returns one that gives its own verdicts on the same rounds.
+    pub(in crate::state) fn beside(&self, send_here: SendHere) -> Self {
+        let rounds = self.rounds.clone();
+        Outflow { rounds, send_here: Some(send_here), ..Outflow::new(self.number) }
     }
 
     pub(super) fn note(&self, kind: u8, bytes: &[u8]) {
@@ -94,10 +105,12 @@ impl Outflow {
         }
     }
 
-    /// Has a round with changes sent, and waits for its verdict.
+    /// Has a round with changes sent, and waits for its verdict. The caller must hold no shard.
     pub(crate) async fn wait(&self, round: u64) -> Verdict {
         debug_assert!(round <= self.rounds.changed(), "nothing would ask for this round");
-        self.wanted.notify_one();
+        if !self.send_here.as_ref().is_some_and(|send| send()) {
+            self.wanted.notify_one();
+        }
         loop {
             let decided = self.decided.notified();
             match self.verdict(round) {
