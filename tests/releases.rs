@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
-const RELEASES: [&str; 5] = ["d6fd660", "2e322a75", "6f48ed63", "e5724694", "00f9b40f"];
+const RELEASES: [&str; 6] = ["d6fd660", "2e322a75", "6f48ed63", "e5724694", "00f9b40f", "4e9ffba0"];
 
 fn recorded(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/releases").join(path)

@@ -133,8 +133,8 @@ def check_templates():
 
 
 def check_manifests():
-    print("Kubernetes: the manifests apply over those of 0.2.0 and 0.3.0, and the chart can take them over")
-    for release in "e5724694", "00f9b40f":
+    print("Kubernetes: the manifests apply over those of 0.2.0 to 0.4.0, and the chart can take them over")
+    for release in "e5724694", "00f9b40f", "4e9ffba0":
         kubectl("apply", "-f", DEPLOY.parent / "tests/releases" / release / "kubernetes.yml")
     applied = kubectl("apply", "--warnings-as-errors", "-f", DEPLOY / "kubernetes.yml")
     assert "statefulset.apps/larder configured" in applied and "created" not in applied, applied

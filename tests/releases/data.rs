@@ -3,7 +3,7 @@
 use super::recorded;
 use crate::cluster::harness::{overview, wait_settled};
 use crate::tools::run;
-use crate::util::{EVENTUALLY, Server, free_port, larder, ok, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, free_port, larder, ok, wait_for};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -203,6 +203,36 @@ fn a_server_of_00f9b40f_starts_with_flags_that_need_the_next_level() {
     assert_eq!(send("LARDER UPGRADE"), "OK\n");
     wait_for("the stored rule", || send("LARDER SETTINGS").contains("bull:"));
     assert_eq!(send("CONFIG SET maxdisk 1gb"), "OK\n");
+}
+
+#[test]
+fn the_servers_of_4e9ffba0() {
+    for servers in ["server-stopped", "server-killed", "three-stopped", "three-killed"] {
+        replies_the_same(&format!("4e9ffba0/{servers}"));
+    }
+}
+
+#[test]
+fn a_server_of_4e9ffba0_that_is_full_of_hashes_stays_a_cache() {
+    for (name, has_disk) in [("server-full", false), ("server-on-disk", true)] {
+        let dir = copy_of(&format!("4e9ffba0/{name}"));
+        let record = read(&dir.path().join("stored.json"));
+        let (_server, addr) = start_all(&dir, &texts(&record["members"]));
+        wait_for("all keys", || ask(&addr, &["DBSIZE".to_owned()]) == record["keys"]);
+        let (conn, text) = (&mut Conn::tcp(&addr), "x".repeat(60));
+        let fields = String::from_iter((0..12).map(|field| format!(" {field} {text}")));
+        assert!(conn.cmd("OBJECT IDLETIME user:1599").int() > 60);
+        assert_eq!(conn.cmd("HGET user:1599 11").text(), text);
+        for number in 0..1600 {
+            assert_eq!(conn.cmd(&format!("HSET new:{number}{fields}")).int(), 12, "{name}");
+        }
+        assert_eq!(conn.cmd("EXISTS user:0 user:1000").int(), 2 * i64::from(has_disk), "{name}");
+    }
+}
+
+#[test]
+fn the_backups_of_4e9ffba0() {
+    backups_are_restored("4e9ffba0");
 }
 
 #[test]

@@ -27,6 +27,7 @@ WRITES = r"""
 ACL SETUSER app on '>two words' ~app:* %R~string &news +@read +set -keys (+lpush ~list)
 ACL SETUSER idle off
 CONFIG SET maxmemory-policy volatile-lfu notify-keyspace-events Ex slowlog-max-len 7
+CONFIG SET noevict-prefixes bull: noevict-databases 5
 MSET string 'two words' number 42 app:1 one bull:1 job
 SET expiring v PXAT 4000000000123
 -n 5 SET elsewhere five
@@ -76,6 +77,8 @@ ACL LIST
 CONFIG GET maxmemory-policy
 CONFIG GET notify-keyspace-events
 CONFIG GET slowlog-max-len
+CONFIG GET noevict-prefixes
+CONFIG GET noevict-databases
 GETRANGE long 13900 -1
 JSON.GET cart:1
 JSON.GET cart:2
@@ -291,6 +294,20 @@ def stored(program, folder, net):
     store(program, folder / "parked", lines, {}, ["LARDER STOP"], reads)
 
 
+def fill(program, folder, line):
+    """Writes more hashes than fit into the memory of a server that has the default policy, and stops it."""
+    folder.mkdir(parents=True)
+    with server(program, line, folder) as started:
+        address = f"{line.split()[2]}:7351"
+        # Only small hashes go to disk.
+        fields = [word for field in range(12) for word in (str(field), "x" * 60)]
+        for number in range(1600):
+            ask(address, "HSET", f"user:{number}", *fields)
+        (folder / "stored.json").write_text(json.dumps({"members": [line], "keys": ask(address, "DBSIZE")}) + "\n")
+        ask(address, "SHUTDOWN")
+        assert started["process"].wait(60) == 0
+
+
 def machines(program, folder, net):
     for name, numbers, flags, last in [
         ("server-stopped", [1], "", ["SHUTDOWN"]),
@@ -303,6 +320,9 @@ def machines(program, folder, net):
         flags = f"{NODE} --requirepass secret --metrics no {flags.strip()}".strip()
         lines = [f"server --bind {net}.{number} --port 7351 --dir {number} {flags}" for number in numbers]
         store(program, Path(folder) / name, lines, {}, last, [])
+    for name, number, flags in [("server-full", 9, ""), ("server-on-disk", 10, " --maxdisk 64mb")]:
+        flags = f"--maxmemory 1mb --compression no --metrics no{flags}"
+        fill(program, Path(folder) / name, f"server --bind {net}.{number} --port 7351 --dir 1 {flags}")
     # These files only hold disk space, and a server makes them again.
     for reserve in Path(folder).rglob("reserve"):
         reserve.unlink()
