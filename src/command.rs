@@ -49,7 +49,7 @@ pub(crate) use admin::config::{
 };
 pub(crate) use admin::latency::no_samples;
 pub(crate) use admin::leaving::{Memory, needs_authority, remove_node};
-pub(crate) use admin::metadata::{NOT_UPGRADED, Undo, edit as metadata_edit};
+pub(crate) use admin::metadata::{NOT_UPGRADED, Undo, check_features, edit as metadata_edit};
 pub(crate) use admin::saving::can_save;
 pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 #[cfg(test)]
@@ -72,7 +72,7 @@ pub(crate) use pubsub::hand_back;
 pub(crate) use purge::PurgeOptions;
 pub(crate) use replay::Replay;
 pub(crate) use replicas::{Copies, NO_LOG, ReplicaWait, has_standby_log, is_logging};
-pub(crate) use room::{adds_elements, freed_bytes, grows_exempt_keys, make_room, stored_bytes};
+pub(crate) use room::{adds_elements, bound_of, freed_bytes, make_room, stored_bytes};
 pub use row::{
     Burst, Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs,
     Start, Wait, Waits, Walk,

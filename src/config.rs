@@ -10,6 +10,7 @@ mod misuse;
 mod param;
 mod params;
 pub(crate) mod pem;
+mod precedence;
 mod redis;
 mod row;
 mod secret;
@@ -25,6 +26,7 @@ pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
 pub(crate) use params::{ROWS, SETTINGS, Setting};
+pub(crate) use precedence::{Given, Precedence, Refused};
 pub(crate) use row::{Row, Trait};
 pub use secret::read_secret;
 pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
@@ -61,6 +63,11 @@ pub(crate) struct ExemptUse {
 }
 
 impl ExemptUse {
+    /// Returns whether the figures still hold after a change of these parameters. Another policy exempts other keys.
+    pub(crate) fn outlasts<'a>(mut names: impl Iterator<Item = &'a str>) -> bool {
+        names.all(|name| name != Setting::MaxmemoryPolicy.param().name)
+    }
+
     /// Refuses a lower `maxmemory` under which the exempt keys would exceed their ceiling.
     pub(crate) fn check_limit(self, param: &Param, text: &str) -> Result<(), String> {
         let new = Setting::Maxmemory.is(param).then(|| parse_size(text)).flatten().unwrap_or(0);
@@ -70,8 +77,8 @@ impl ExemptUse {
         }
         let least = (self.bytes / 7 * 8).next_multiple_of(1 << 20);
         Err(format!(
-            "a server has exempt keys that need a maxmemory of {}: delete some of them, add a server, or remove the \
-             rule from noevict-prefixes or noevict-databases",
+            "a server has exempt keys that need a maxmemory of {}: delete some of them, add a server, or let \
+             them be evicted, by maxmemory-policy allkeys-lru and without noevict-prefixes and noevict-databases",
             format_size(least)
         ))
     }
@@ -146,7 +153,7 @@ impl Config {
         // First, so that a lower limit in the same request evicts none of these keys.
         let [prefixes, databases] =
             [Setting::NoevictPrefixes, Setting::NoevictDatabases].map(|id| self.text_of(id));
-        let rules = Exemptions::new(&prefixes, &databases);
+        let rules = Exemptions::new(&prefixes, &databases, policy);
         if policy != store.tier.settings().policy
             || budget.exemptions().as_deref() != rules.as_ref()
         {

@@ -4,7 +4,7 @@
 //! until all members run a release that has it, and the operator has run `larder cluster upgrade`.
 
 /// The highest feature level that this release supports.
-pub(crate) const LEVEL: u16 = 4;
+pub(crate) const LEVEL: u16 = 5;
 
 /// What a cluster may do only from some feature level on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +51,8 @@ pub(crate) enum Feature {
     ReleasedEntries,
     /// Cold values go to disk. A standby of an earlier release would have no room for them.
     DiskTier,
+    /// All nodes know the policy `volatile-strings-lru`, and mark counters.
+    LastingKeys,
 }
 
 impl Feature {
@@ -66,6 +68,7 @@ impl Feature {
             Batches | MessageBacklogs | RecordedUses => 4,
             StagedQueries | FieldsNamedLikeOptions | Exemptions | ReleasedEntries => 4,
             DiskTier => 4,
+            LastingKeys => 5,
         }
     }
 

@@ -12,6 +12,7 @@
 mod background;
 pub(crate) mod backup;
 mod directory;
+mod dump_mark;
 pub(crate) mod excerpt;
 mod format;
 mod inspect;
@@ -29,9 +30,11 @@ mod triage;
 mod watermark;
 
 pub(crate) use directory::{is_used, remove_file};
+pub(crate) use dump_mark::is_due;
 #[cfg(fuzzing)]
 pub use format::fuzz;
 pub(crate) use format::{Summary, is_snapshot};
+pub(crate) use inspect::is_snapshot_file;
 pub(crate) use inspect::{Inspected, inspect, is_blank};
 pub(crate) use load::load;
 pub(crate) use log::{LOG_ROOM_BYTES, finish_log};
@@ -39,10 +42,10 @@ pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_
 pub(crate) use named::named_snapshots;
 pub(crate) use note::Note;
 pub(crate) use put_back::{load_pending, pending_for};
-pub(crate) use rdb::{Take, is_due, load_redis_files_once};
+pub(crate) use rdb::{Take, load_redis_files_once};
 pub(crate) use triage::{Lone, end_quarantine, quarantined, triage};
 
-use crate::config::Setting;
+use crate::config::{Recovery, Setting};
 use crate::slot::SlotSet;
 use crate::state::NodeHandle;
 use anyhow::{Result, anyhow, ensure};
@@ -58,7 +61,8 @@ pub(crate) fn open(node: &NodeHandle, path: &Path) -> Result<()> {
     let (server, has_final) = (&node.server, has_final(path)?);
     let is_alone = server.member().is_none();
     let has_rules = !server.config.text_of(Setting::Save).is_empty() || log::is_wanted(server);
-    let loads_latest = is_alone && (has_rules || directory::has(path, LOG)?);
+    let takes_any = Recovery::Latest == server.config.choice_of(Setting::Recovery);
+    let loads_latest = is_alone && (takes_any || has_rules || directory::has(path, LOG)?);
     node.saves.is_suspended.store(has_final || loads_latest, Relaxed);
     // The cluster decides on a member's file. The next save of the empty node would replace any other one.
     let is_of_member = |file: Inspected| !is_alone && Note::read(&file.summary.note).is_some();

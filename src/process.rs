@@ -24,6 +24,7 @@ mod memory;
 mod options;
 mod ownership;
 mod plan;
+mod precedence;
 mod readiness;
 mod reload;
 mod sentinel;
@@ -55,7 +56,11 @@ pub(crate) fn run(options: &Options, reread: reload::Reread<'_>) -> Result<ExitC
     raise_descriptor_limit();
     let signals = Signals::catch()?;
     let systemd = systemd::Systemd::start()?;
-    let plan = Plan::new(options, &member::configure(options)?)?;
+    let config = member::configure(options)?;
+    let replicas = directory::replicas(options, &Plan::new(options, &config)?);
+    let options = &Options { replicas, ..options.clone() };
+    memory::check_standby(options, &config)?;
+    let plan = Plan::new(options, &config)?;
     let directory = plan.snapshot_dir.as_ref().or(plan.data_dir.as_ref());
     let members = start(options, &plan).map_err(|error| match directory {
         Some(directory) => ownership::explain(error, directory.as_ref()),

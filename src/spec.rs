@@ -215,6 +215,8 @@ pub mod flag {
     pub(crate) const FILLS: u64 = 1 << 50;
     /// Needs nothing of its keys' values but their types and lengths, so it reads no cold value.
     pub(crate) const NO_VALUE: u64 = 1 << 51;
+    /// Changes a string in place, which makes the string a counter.
+    pub(crate) const IN_PLACE: u64 = 1 << 56;
     /// Although Redis calls its reply nondeterministic, that depends only on the value and the time.
     pub(crate) const BY_TIME: u64 = 1 << 36;
     /// May trim the stream that it adds to.

@@ -77,7 +77,7 @@ pub(crate) use journal::horizon::Hold;
 pub(crate) use journal::{Change, ChangedKey, Recorder};
 pub(crate) use key_sample::DetailedSample;
 pub use key_sample::KeySample;
-pub(crate) use keyspace::{Glimpse, KeyVisitor, Patch, Stored, UndoLog};
+pub(crate) use keyspace::{Bound, Glimpse, KeyVisitor, Leaves, Patch, Stored, UndoLog};
 pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
 pub(crate) use large::allocated;
 pub(crate) use moment::Moment;

@@ -8,7 +8,8 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 /// Environment variables without a flag.
-const OTHER_VARIABLES: [&str; 6] = [
+const OTHER_VARIABLES: [&str; 7] = [
+    "LARDER_AS_REDIS_SERVER",
     "LARDER_DEFAULT_BIND",
     "LARDER_DEFAULT_DIR",
     "LARDER_DEFAULT_METRICS",

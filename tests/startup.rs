@@ -220,7 +220,7 @@ fn the_first_lines_say_what_runs() {
     let up = Server::up(&["--nodes", "2"]);
     let text = up.stdout.join("\n");
     assert_eq!(up.nodes.len(), 2, "{text}");
-    assert_eq!(text.matches("allkeys-lru").count().min(1), 1, "the policy: {text}");
+    assert_eq!(text.matches("volatile-strings-lru").count().min(1), 1, "the policy: {text}");
     assert!(text.to_lowercase().contains("256"), "the memory of a node: {text}");
     assert!(text.contains(&up.addr) && text.contains("redis-cli"), "how to connect: {text}");
     for addr in [&up.addr, &up.nodes[0], &up.nodes[1]] {

@@ -54,9 +54,9 @@ pub struct Server {
     child: Child,
     watchdog: Child,
     logged: Arc<Mutex<Vec<u8>>>,
-    /// The working directory of a redis-server, which would load a snapshot that another one has left there, or the
-    /// directory for cold values.
-    directory: Option<tempfile::TempDir>,
+    /// Its own working directory, since a server would load a snapshot that another one has left there, and the directory
+    /// for cold values.
+    directories: Vec<tempfile::TempDir>,
 }
 
 impl Server {
@@ -84,7 +84,9 @@ impl Server {
         let host = format!("127.{high}.{low}.1");
         let mut command = larder(&["server", "--bind", &host, "--port", "7379", "--metrics", "no"]);
         command.args(args).env("LARDER_ENABLE_DEBUG_COMMAND", "yes").envs(PATIENT);
-        let (mut server, lines) = Server::launch(&mut command);
+        let directory = tempfile::tempdir().unwrap();
+        let (mut server, lines) = Server::launch(command.current_dir(&directory));
+        server.directories.push(directory);
         server.wait_ready(&lines, &format!("{host}:7379"));
         server
     }
@@ -93,8 +95,9 @@ impl Server {
     pub fn cold(start: fn(&[&str]) -> Server) -> Server {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_str().unwrap();
-        let mut server = start(&["--disk-dir", path, "--maxdisk", "4gb", "--disk-at-once", "yes"]);
-        server.directory = Some(directory);
+        let flags = "--maxdisk 4gb --disk-at-once yes --maxmemory-policy allkeys-lru".split(' ');
+        let mut server = start(&Vec::from_iter(["--disk-dir", path].into_iter().chain(flags)));
+        server.directories.push(directory);
         server
     }
 
@@ -159,7 +162,7 @@ impl Server {
             let probe = Command::new("redis-server").arg("--version").output();
             assert!(probe.is_ok(), "redis-server is missing: tests/run installs it");
             let (mut server, lines) = Server::launch(&mut command);
-            server.directory = Some(directory);
+            server.directories.push(directory);
             // The process ends if another one has taken the port meanwhile. In that case, try another port.
             if server.try_read_until(&lines, |line| line.contains("Ready to accept")).is_ok() {
                 server.set_addr(format!("127.0.0.1:{port}"));
@@ -229,7 +232,7 @@ impl Server {
             child,
             watchdog,
             logged,
-            directory: None,
+            directories: Vec::new(),
         };
         (server, lines)
     }
@@ -437,6 +440,7 @@ pub fn larder_of(program: &str, args: &[&str]) -> Command {
             std::path::Path::new(&root).join(fastrand::u64(..).to_string()),
         );
         command.envs([("LARDER_MAXDISK", "1gb"), ("LARDER_DISK_AT_ONCE", "yes")]);
+        command.env("LARDER_MAXMEMORY_POLICY", "allkeys-lru");
     }
     command.args(args);
     command

@@ -305,6 +305,8 @@ class Fleet:
         # By default, its members listen 10000 ports higher, where outgoing connections may be in the way.
         port, members = free_ports(1), f"{HOST}:{free_ports(5, 1000)}"
         argv = [*under, self.larder, "server", "--bind", HOST, "--port", port, "--cluster-addr", members, *self.parameters()]
+        # The peers save nothing either.
+        argv += ["--save", ""]
         return self.run("larder server", argv, port)
 
     def up(self, flags=()):

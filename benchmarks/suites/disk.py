@@ -34,7 +34,7 @@ BLOCK = 4096
 def start_larder(fleet: Fleet, folder: Path, disk_mb: int) -> Server:
     """Starts `larder server`."""
     port, members = free_ports(1), f"{HOST}:{free_ports(5, 1000)}"
-    limits = ["--maxmemory", f"{MEMORY_MB}mb", "--disk-dir", folder, "--maxdisk", f"{disk_mb}mb"]
+    limits = ["--maxmemory", f"{MEMORY_MB}mb", "--disk-dir", folder, "--maxdisk", f"{disk_mb}mb", "--save", ""]
     return fleet.run(NODE, [fleet.larder, "server", "--bind", HOST, "--port", port, "--cluster-addr", members, *limits], port)
 
 

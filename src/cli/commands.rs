@@ -42,11 +42,10 @@ fn machine() -> Command {
                 .value_name("PORT")
                 .default_value("6379")
                 .value_parser(value_parser!(u16)),
-            flag("dir", None, "Directory for all that it keeps on disk\nIt is created if necessary. Snapshots follow the rules of Redis, unless --save gives others.")
+            flag("dir", Some("larder-PORT"), "Directory for all that it keeps on disk\nIt is created if necessary. Snapshots follow the rules of Redis, unless --save gives others.")
                 .value_name("DIR"),
-            flag("replicas", Some("0"), "With 1, also keep a standby for another machine\nThat takes --maxmemory once more.")
+            flag("replicas", None, "Standbys that it keeps for other machines: 0 or 1\nA standby takes --maxmemory once more. Default: 1 for a server that becomes a part of a cluster; from then on, the server keeps what it has.")
                 .value_name("COUNT")
-                .default_value("0")
                 .allow_negative_numbers(true)
                 .value_parser(values::replicas),
             super::config::directive_flag(),
@@ -62,7 +61,7 @@ fn machine() -> Command {
     server_help(
         server,
         "Examples:\n  larder server redis.conf --appendonly yes --save 60 1\n  larder server --bind 10.0.0.1 --join \
-         10.0.0.1,10.0.0.2,10.0.0.3 --replicas 1 --dir data \\\n    --cluster-key-file key --requirepass-file password\n\nEvery \
+         10.0.0.1,10.0.0.2,10.0.0.3 --dir data \\\n    --cluster-key-file key --requirepass-file password\n\nEvery \
          directive of redis.conf is a flag, too. With - as FILE, standard input is read.",
     )
 }
@@ -200,8 +199,8 @@ fn cluster() -> Command {
         .about("Remove a machine or a node: it hands its slots to others and stops")
         .after_help(
             "Example:\n  larder cluster leave 10.0.0.1:5000 10.0.0.3:6379\n\nIts keys are copied to \
-             the other nodes first, as far as --drain-timeout allows. If these are full, they evict keys. With the \
-             policy noeviction, the node stays if its keys do not fit.\n\nExit code:\n  0  it has left, and \
+             the other nodes first, as far as --drain-timeout allows. The node stays if its keys do not fit \
+             there; with --force, the others evict keys.\n\nExit code:\n  0  it has left, and \
              other nodes have its keys, unless they evicted them or it was the last node\n  1  keys were lost, or the \
              node has not left; the output says why\n  2  the command line is wrong",
         )
@@ -216,7 +215,7 @@ fn cluster() -> Command {
             flag("no-wait", None, "Do not wait until the node has left").action(ArgAction::SetTrue),
         )
         .arg(
-            flag("force", None, "Remove it even if keys are lost\nThey are if it is the last node, if it is down and its slots wait for it, or if the others have no room.")
+            flag("force", None, "Remove it even if keys are lost or evicted\nThey are if it is the last node, if it is down and its slots wait for it, or if the others have no room.")
                 .action(ArgAction::SetTrue),
         )
         .args(login());
@@ -245,7 +244,7 @@ fn cluster() -> Command {
     let stop = Command::new("stop")
         .about("Save the keys of all nodes, and stop all members")
         .after_help(
-            "Example:\n  larder cluster stop 10.0.0.3:6379\n\nAll servers need a --dir, and separate nodes a --snapshot-dir. If a node cannot save, the \
+            "Example:\n  larder cluster stop 10.0.0.3:6379\n\nAll servers need snapshots, and separate nodes a --snapshot-dir. If a node cannot save, the \
              cluster goes on. Start the members again in any order.\n\nExit \
              code:\n  0  all keys are saved, and the members have stopped\n  1  the cluster has not stopped, or only \
              by force; the output says why\n  2  the command line is wrong",

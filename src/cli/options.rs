@@ -4,6 +4,7 @@ use crate::config::DEFAULT_PORT;
 use crate::process::{Options, Preset, image};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use std::path::Path;
 
 /// Returns an argument; empty if it was not given.
 pub(super) fn text(matches: &ArgMatches, name: &str) -> String {
@@ -18,6 +19,17 @@ pub(super) fn is_given(matches: &ArgMatches, id: &str) -> bool {
 /// Returns whether flags take the place of ADDR. All arguments of a coordinator are nodes then.
 pub(super) fn has_address_flags(matches: &ArgMatches) -> bool {
     is_given(matches, "port") || is_given(matches, "bind")
+}
+
+/// Returns whether the program was called `redis-server` or `valkey-server`.
+pub(super) fn has_name_of_redis_server() -> bool {
+    let program = std::env::args_os().next().unwrap_or_default();
+    ["redis-server", "valkey-server"].iter().any(|name| Path::new(&program).ends_with(name))
+}
+
+/// Returns whether the process was started as `redis-server` or `valkey-server`, by a link or in the image.
+pub(super) fn is_redis_server() -> bool {
+    has_name_of_redis_server() || image::value(image::AS_REDIS_SERVER).is_some()
 }
 
 pub(super) fn of_process(command: &str, matches: &ArgMatches) -> Options {
@@ -41,6 +53,7 @@ pub(super) fn of_process(command: &str, matches: &ArgMatches) -> Options {
         port: number("port").unwrap_or(DEFAULT_PORT),
         nodes: number("nodes-count").unwrap_or((preset == Preset::Server).into()),
         replicas: number("replicas").unwrap_or(0),
+        is_redis_server: is_redis_server(),
         is_fixed: is_on("fixed"),
         is_authority: is_on("authority"),
         is_unix_only: false,

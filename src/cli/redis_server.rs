@@ -1,22 +1,16 @@
 //! What scripts expect of a program called redis-server. Through a link of that name or valkey-server, Larder runs `larder server`.
 
+use super::options::has_name_of_redis_server;
 use super::variables;
 use crate::config::Setting;
 use clap::Command;
 use clap::error::ErrorKind;
 use std::ffi::OsString;
-use std::path::Path;
-
-/// Returns whether the process was started under one of those names.
-pub(super) fn is_own_name() -> bool {
-    let program = std::env::args_os().next().unwrap_or_default();
-    ["redis-server", "valkey-server"].iter().any(|name| Path::new(&program).ends_with(name))
-}
 
 /// Returns the command line of the process, as one of `larder`.
 pub(super) fn command_line() -> Vec<OsString> {
     let mut line: Vec<_> = std::env::args_os().collect();
-    if is_own_name() {
+    if has_name_of_redis_server() {
         line.splice(..1, ["larder".into(), "server".into()]);
     }
     line

@@ -17,7 +17,8 @@ pub(super) const DIRECTIVE: &str = "directive";
 
 const PREFIX: &str = "LARDER_";
 /// Variables without a flag: those of the image, the client's history file, and those of the project's tests and benchmarks.
-const OTHERS: [&str; 20] = [
+const OTHERS: [&str; 21] = [
+    image::AS_REDIS_SERVER,
     image::BIND,
     image::DIR,
     image::METRICS,

@@ -73,6 +73,10 @@ pub(crate) struct Metadata {
     pub(crate) rule_changes: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) indexes: Definitions,
+    /// The cluster was created after release 0.4.0. An earlier cluster keeps `allkeys-lru` as its default policy, since
+    /// its memory or its disk may be full of collections.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_safe_defaults: bool,
 }
 
 /// The value of a parameter.

@@ -3,7 +3,7 @@
 use super::admin::larder::number;
 use super::export::stream_format;
 use super::keys::{is_replaced, notify_replaced};
-use super::options::{int, key};
+use super::options::{imported_form, int, key};
 use super::row::Context;
 use super::types::extensions::check_level;
 use super::types::hashes::listpack_max;
@@ -16,7 +16,7 @@ use crate::dump::{
 use crate::resp::{Args, Error, Reply};
 use crate::stats::clock::{from_unix, stepped_ms};
 use crate::store::ValueRef;
-use crate::store::{Access, Classes, Expiry};
+use crate::store::{Access, Classes, Expiry, Leaves};
 use bytes::Bytes;
 
 const EXISTS: Error = Error::new("BUSYKEY Target key name already exists.");
@@ -150,12 +150,13 @@ pub(super) fn restore(
         return Ok(());
     }
     // The value may be much larger than the payload.
-    cx.keyspace.make_room_for(key, key.len() + value.bytes())?;
+    let form = value.value().string().ok().map(|string| imported_form(&string));
+    cx.keyspace.make_room_for(key, Leaves::of(form, expires_at != 0), key.len() + value.bytes())?;
     let (is_replaced, before) = (is_replaced(cx, key), cx.keyspace.overwritten(key));
     match value {
         OwnedValue::Str(string) => {
             let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
-            cx.keyspace.put(key, (&string).into(), expiry)?;
+            cx.keyspace.put_as(key, (&string).into(), expiry, imported_form(&string))?;
         }
         OwnedValue::Object(object) => cx.keyspace.put_any(key, object, expires_at)?,
     }

@@ -61,10 +61,6 @@ fn flag_names(row: &Spec) -> Vec<&'static str> {
     named.iter().filter(|(bit, _)| row.has(*bit)).map(|(_, name)| *name).chain(movable).collect()
 }
 
-fn tips(row: &Spec) -> Vec<&'static str> {
-    tip::NAMED.into_iter().filter(|(bit, _)| row.has(*bit)).map(|(_, name)| name).collect()
-}
-
 fn describe(entries: Entries, entry: &Entry, reply: &mut Reply<'_>) {
     let row = entry.spec;
     reply.array(10);
@@ -77,8 +73,9 @@ fn describe(entries: Entries, entry: &Entry, reply: &mut Reply<'_>) {
     reply.int(i64::from(step));
     let categories: Vec<String> = categories(entry).iter().map(|name| format!("@{name}")).collect();
     reply.names(categories.iter().map(String::as_str));
-    reply.set(tips(row).len());
-    for tip in tips(row) {
+    let tips = tip::names(row.flags);
+    reply.set(tips.len());
+    for tip in tips {
         reply.bulk(tip.as_bytes());
     }
     key_specs(row, reply);

@@ -9,7 +9,7 @@ use super::walk::{Collect, KeyScan, Position, Random, at_once};
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
 use crate::store::AnyObject;
-use crate::store::{Access, Classes, Expiry, Form, Keyspace, ScanCursor, Str, ValueRef};
+use crate::store::{Access, Classes, Expiry, Form, Keyspace, Leaves, ScanCursor, Str, ValueRef};
 use bytes::Bytes;
 
 /// The integers that Redis shares among keys, and the reference count that it reports for them.
@@ -168,7 +168,10 @@ pub(super) fn copy(
     cx.keyspace.db = source_db;
     let found = cx.keyspace.inspect(source, Access::Read).filter(|_| is_free).map(|view| {
         let copy = match view.value {
-            ValueRef::Str(string) if is_small_integer(&string, view.form) => {
+            // `Form::Single` would make the copy of a counter a plain string.
+            ValueRef::Str(string)
+                if view.form == Form::Natural && is_small_integer(&string, view.form) =>
+            {
                 Copied::Str(view.copy(string), Form::Single)
             }
             ValueRef::Str(string) => Copied::Str(view.copy(string), view.form),
@@ -181,7 +184,9 @@ pub(super) fn copy(
     let (is_replaced, before) = (is_replaced(cx, target), cx.keyspace.overwritten(target));
     let copied = match found {
         Some((value, bytes, expires_at)) => {
-            let room = cx.keyspace.make_room_for(target, bytes + target.len());
+            let form = if let Copied::Str(_, form) = value { Some(form) } else { None };
+            let leaves = Leaves::of(form, expires_at.is_some());
+            let room = cx.keyspace.make_room_for(target, leaves, bytes + target.len());
             let put = |()| match value {
                 Copied::Str(value, form) => {
                     let expiry = expires_at.map_or(Expiry::Never, Expiry::At);
@@ -300,9 +305,9 @@ pub(super) fn encoding(value: ValueRef<'_>, form: Form) -> &'static str {
         ValueRef::Extension(_) => return "raw",
     };
     match form {
-        Form::Raw => "raw",
+        Form::Raw | Form::Separate => "raw",
         Form::Single => "int",
-        Form::Natural if bytes.len() <= 20 && parse_int(&bytes).is_some() => "int",
+        Form::Natural | Form::Counted if bytes.len() <= 20 && parse_int(&bytes).is_some() => "int",
         _ if bytes.len() <= Form::EMBEDDED_MAX => "embstr",
         _ => "raw",
     }
@@ -310,7 +315,7 @@ pub(super) fn encoding(value: ValueRef<'_>, form: Form) -> &'static str {
 
 /// Returns whether a string of this form is an integer that Redis shares among keys.
 fn is_small_integer(string: &[u8], form: Form) -> bool {
-    let number = parse_int(string).filter(|_| form == Form::Natural);
+    let number = parse_int(string).filter(|_| matches!(form, Form::Natural | Form::Counted));
     number.is_some_and(|number| SHARED_INTEGERS.contains(&number))
 }
 

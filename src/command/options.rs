@@ -2,10 +2,11 @@
 
 use super::row::Context;
 use crate::collections::Object;
+use crate::collections::hyperloglog::SketchRef;
 use crate::config::Setting;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
-use crate::store::{Access, Keyspace, Str};
+use crate::store::{Access, Form, Keyspace, Leaves, Str};
 use bytes::Bytes;
 use std::ops::RangeInclusive;
 
@@ -132,6 +133,12 @@ pub(super) fn check_reply(reply: &mut Reply<'_>, start: usize) -> Result<(), Err
     Err(REPLY_TOO_LARGE)
 }
 
+/// Returns the form of a string from a dump, which does not say how its strings were written. Integers and HyperLogLogs are
+/// taken for counters, since evicting an id or a count would give wrong results.
+pub(super) fn imported_form(string: &[u8]) -> Form {
+    Form::of_copy(parse_int(string).is_some() || SketchRef::of(string).is_some())
+}
+
 /// Stores the collection that a command has computed, replacing any value.
 ///
 /// # Errors
@@ -142,7 +149,7 @@ pub(super) fn put_result(
     key: &[u8],
     object: Object,
 ) -> Result<(), Error> {
-    cx.keyspace.make_room_for(key, key.len() + object.heap_bytes())?;
+    cx.keyspace.make_room_for(key, Leaves::Lasting, key.len() + object.heap_bytes())?;
     let before = cx.keyspace.overwritten(key);
     cx.keyspace.put_object(key, object, 0)?;
     cx.keyspace.notify_overwritten(before, key);
@@ -206,7 +213,7 @@ pub(super) fn room_to_grow(
         if !fits && !cx.keyspace.admits_all {
             return Err(Error::OOM);
         }
-        cx.keyspace.make_room_for(key, after.saturating_sub(before))?;
+        cx.keyspace.make_room_for(key, Leaves::Changed, after.saturating_sub(before))?;
         // The string itself may have been evicted to make room.
         if len_for_write(cx, key)? == before {
             return Ok(after);

@@ -10,11 +10,16 @@ use crate::dump::{Assembly, Limits, OwnedValue, append_shifted};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use crate::stats::clock::{SHIFT_MIN_MS, shifted, stepped_ms};
-use crate::store::{Access, Expiry, Form, KeyView, Keyspace, ValueRef};
+use crate::store::{Access, Expiry, Form, KeyView, Keyspace, Leaves, ValueRef};
 use bytes::{Buf, BufMut, Bytes};
 
 const DAMAGED: Error = Error::new("ERR Bad data format");
-const FORMS: [Form; 4] = [Form::Natural, Form::Raw, Form::Embedded, Form::Single];
+/// The forms by their numbers. Release 0.4.0 knows only the first four, so the others are sent as the one that it would have
+/// used, with [`OTHER_FORM`] in place of the frequency.
+const FORMS: [Form; 6] =
+    [Form::Natural, Form::Raw, Form::Embedded, Form::Single, Form::Counted, Form::Separate];
+/// Says that the form is four further in that list. Like `u16::MAX`, it is no frequency.
+const OTHER_FORM: u16 = u16::MAX - 1;
 
 struct Header {
     /// The sender's Unix time; 0 in a scratch store.
@@ -31,8 +36,9 @@ fn pack(view: &KeyView<'_>, frequency: Option<u8>, now: u64) -> Bytes {
     parcel.put_u64(shifted(now, stepped_ms));
     parcel.put_u64(shifted(view.expires_at.unwrap_or(0), stepped_ms));
     parcel.put_u32(u32::try_from(view.charged).unwrap_or(u32::MAX));
-    parcel.put_u8(FORMS.iter().position(|&form| form == view.form).unwrap_or(0) as u8);
-    parcel.put_u16(frequency.map_or(u16::MAX, u16::from));
+    let form = FORMS.iter().position(|&form| form == view.form).unwrap_or(0) as u8;
+    parcel.put_u8(form % 4);
+    parcel.put_u16(frequency.map_or(if form < 4 { u16::MAX } else { OTHER_FORM }, u16::from));
     append_shifted(&mut parcel, view.value, stepped_ms);
     parcel.into()
 }
@@ -44,13 +50,13 @@ pub(crate) fn parcel_of(keyspace: &mut Keyspace<'_>, key: &[u8]) -> Option<Bytes
 }
 
 fn unpack(mut parcel: &[u8]) -> Option<(Header, &[u8])> {
-    let header = Header {
-        sent_at: u64::try_from(parcel.try_get_i64().ok()?).ok()?,
-        expires_at: u64::try_from(parcel.try_get_i64().ok()?).ok()?,
-        memory: parcel.try_get_u32().ok()? as usize,
-        form: *FORMS.get(usize::from(parcel.try_get_u8().ok()?))?,
-        frequency: u8::try_from(parcel.try_get_u16().ok()?).ok(),
-    };
+    let sent_at = u64::try_from(parcel.try_get_i64().ok()?).ok()?;
+    let expires_at = u64::try_from(parcel.try_get_i64().ok()?).ok()?;
+    let memory = parcel.try_get_u32().ok()? as usize;
+    let (form, frequency) = (parcel.try_get_u8().ok()?, parcel.try_get_u16().ok()?);
+    let form = *FORMS.get(usize::from(form) + if frequency == OTHER_FORM { 4 } else { 0 })?;
+    let header =
+        Header { sent_at, expires_at, memory, form, frequency: u8::try_from(frequency).ok() };
     Some((header, parcel))
 }
 
@@ -123,13 +129,13 @@ pub(super) fn put(
     assembly.add(part).map_err(|_| DAMAGED)?;
     let value = assembly.finish().map_err(|_| DAMAGED)?;
     let expires_at = shifted(header.expires_at, shift_ms);
-    cx.keyspace.make_room_for(key, key.len() + value.bytes())?;
+    let form = value.value().string().ok().map(|_| header.form);
+    cx.keyspace.make_room_for(key, Leaves::of(form, expires_at != 0), key.len() + value.bytes())?;
     match value {
         _ if (1..=cx.now()).contains(&expires_at) => _ = cx.keyspace.remove(key),
         OwnedValue::Str(string) => {
             let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
-            let form = if string.len() > Form::EMBEDDED_MAX { Form::Natural } else { header.form };
-            cx.keyspace.put_as(key, (&string).into(), expiry, form)?;
+            cx.keyspace.put_as(key, (&string).into(), expiry, header.form)?;
         }
         OwnedValue::Object(object) => cx.keyspace.put_any(key, object, expires_at)?,
     }

@@ -4,7 +4,7 @@ use super::types::streams::trimmed_bytes;
 use crate::resp::Args;
 use crate::spec::{Group, Spec, flag};
 use crate::state::Server;
-use crate::store::{Access, Error, Keyspace, Outline, Policy};
+use crate::store::{Access, Bound, Error, Keyspace, Leaves, Outline, Policy};
 
 /// With at most this many arguments, the overhead of their elements hardly matters.
 const FEW_ARGUMENTS: usize = 32;
@@ -47,7 +47,7 @@ pub(crate) fn freed_bytes(
 /// Makes room for a write whose shards are locked.
 ///
 /// # Errors
-/// As [`Keyspace::make_room`], [`Keyspace::check_growth`] and [`Keyspace::check_ceiling`].
+/// As [`Keyspace::make_room`], [`Keyspace::check_growth`] and [`Keyspace::check_bound`].
 #[inline]
 pub(crate) fn make_room(
     server: &Server,
@@ -59,8 +59,9 @@ pub(crate) fn make_room(
     if freed_bytes(server, keyspace, spec, args) >= bytes {
         return Ok(());
     }
-    if keyspace.is_near_ceiling(bytes) && grows_exempt_keys(keyspace, spec, args) {
-        keyspace.check_ceiling(bytes)?;
+    if keyspace.is_near_ceiling(bytes) {
+        let bound = bound_of(keyspace, spec, args);
+        keyspace.check_bound(bound, bytes)?;
     }
     if adds_elements(spec) {
         keyspace.check_growth(args.at(1), bytes)?;
@@ -68,32 +69,41 @@ pub(crate) fn make_room(
     keyspace.make_room(bytes)
 }
 
-/// Returns whether a write, whose shards are locked, may make exempt keys take more memory. At their ceiling, workers must
-/// still be able to move jobs between lists, and sessions to be saved again.
-pub(crate) fn grows_exempt_keys(keyspace: &mut Keyspace<'_>, spec: &Spec, args: Args<'_>) -> bool {
+/// Returns what limits a write whose shards are locked. At the ceiling of exempt keys, workers must still be able to move
+/// jobs between lists, and sessions to be saved again.
+pub(crate) fn bound_of(keyspace: &mut Keyspace<'_>, spec: &Spec, args: Args<'_>) -> Bound {
     // COPY knows its database, and checks by itself.
     if spec.has(flag::NAMES_DB) {
-        return false;
+        return Bound::Limit;
     }
-    let mut grows = false;
+    let (leaves, mut bound) = (leaves(spec), Bound::Limit);
     for (&range, touch) in spec.keys.ranges.iter().zip(spec.touches) {
         let flags = touch.flags_of(spec, args);
         for key in spec.keys.positions_in(range, args).map(|at| args.at(at)) {
-            if !keyspace.is_exempt(key) {
-                continue;
-            }
-            if flags.contains(&"insert") {
-                grows = true;
-            } else if flags.contains(&"update") {
-                let size = |view: Outline<'_>| view.charged;
-                grows |= spec.group != Group::String
-                    || keyspace.outline(key, Access::Write).map_or(0, size) < args.payload_len();
-            } else if flags.contains(&"delete") {
-                return false;
+            let size = |view: Outline<'_>| view.charged;
+            if flags.contains(&"insert") || flags.contains(&"update") {
+                let of_key = keyspace.bound_of(key, leaves, args.payload_len());
+                let is_replaced = of_key == Bound::Ceiling
+                    && !flags.contains(&"insert")
+                    && spec.group == Group::String
+                    && keyspace.outline(key, Access::Write).map_or(0, size) >= args.payload_len();
+                bound = bound.max(if is_replaced { Bound::Limit } else { of_key });
+            } else if flags.contains(&"delete") && keyspace.is_exempt(key) {
+                return Bound::Limit;
             }
         }
     }
-    grows
+    bound
+}
+
+/// Returns what a write leaves under its keys. Commands that replace a key by any value, such as RESTORE, check by themselves.
+fn leaves(spec: &Spec) -> Leaves {
+    let sets = matches!(spec.group, Group::String | Group::Bitmap | Group::Generic);
+    if sets && !spec.has(flag::IN_PLACE) && !spec.has(flag::EXTENSION) {
+        Leaves::Cached
+    } else {
+        Leaves::Changed
+    }
 }
 
 /// Returns whether a command may add to the collection of its only key.

@@ -104,8 +104,10 @@ pub(super) fn save(
 ) -> Result<(), Error> {
     let path = file(cx.server)?;
     let _changing = cx.server.users.changing.lock();
-    replace(Path::new(&path), cx.server.users.text().as_bytes())
+    let users = cx.server.users.text();
+    replace(Path::new(&path), users.as_bytes())
         .map_err(|error| Error::from(format!("ERR cannot replace the ACL file {path}: {error}")))?;
+    cx.server.process.precedence.get().inspect(|it| it.record_users(&users));
     reply.ok();
     Ok(())
 }

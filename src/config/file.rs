@@ -45,7 +45,13 @@ pub(crate) struct Content {
     pub(crate) dump: Option<RedisFiles>,
     /// The file that CONFIG GET names at `larder server`: the dump of Redis, with `.snapshot` added.
     pub(crate) named_snapshot: Option<PathBuf>,
-    /// SAVE writes only that file, as this is a lone server whose snapshots are off.
+    /// Where the backup jobs of the Redis that this server replaces look for a dump.
+    pub(crate) dump_of_jobs: Option<PathBuf>,
+    /// That file has existed at the start.
+    pub(crate) has_dump_of_jobs: bool,
+    /// `save ""` has turned snapshots off, so the nodes leave `snapshot-dir` alone until a client asks for a file.
+    pub(crate) opens_directory_on_demand: bool,
+    /// SAVE writes only the named snapshot, as this is a lone server whose snapshots are off.
     pub(crate) saves_manually: bool,
     /// Nobody has given `save`: its value is the default of Redis.
     pub(crate) has_default_save: bool,
@@ -57,6 +63,11 @@ pub(crate) struct Content {
 }
 
 impl Content {
+    /// Returns whether a directive, a flag or a variable has a value, or one that follows from others.
+    pub(crate) fn is_given(&self, name: &str) -> bool {
+        self.values.contains_key(name) || self.overridden.contains(name)
+    }
+
     /// Returns a value; empty if there is none.
     pub(crate) fn value(&self, name: &str) -> &str {
         self.values.get(name).map_or("", String::as_str)
@@ -106,6 +117,16 @@ pub(crate) fn manual_snapshot() -> Option<&'static Path> {
     FILE.get().filter(|file| file.at_start.saves_manually).and(named_snapshot())
 }
 
+/// Returns [`Content::dump_of_jobs`] of this process.
+pub(crate) fn dump_of_jobs() -> Option<&'static Path> {
+    FILE.get()?.at_start.dump_of_jobs.as_deref()
+}
+
+/// Returns [`Content::opens_directory_on_demand`] of this process.
+pub(crate) fn opens_directory_on_demand() -> bool {
+    FILE.get().is_some_and(|file| file.at_start.opens_directory_on_demand)
+}
+
 /// Returns whether the file turns TCP off.
 pub(crate) fn is_unix_only() -> bool {
     FILE.get().is_some_and(|file| file.at_start.is_unix_only)
@@ -118,13 +139,6 @@ pub(crate) fn has_open_default(users: &str) -> bool {
 }
 
 impl File {
-    /// Updates [`File::redis_dump`], so that a request for the status need not wait for the disk.
-    pub(crate) fn look_for_redis_dump(&self) {
-        let dump = self.at_start.named_snapshot.as_ref().map(|path| path.with_extension(""));
-        let dump = dump.filter(|path| path.is_file());
-        *self.redis_dump.lock() = dump;
-    }
-
     pub(crate) fn note_change(&self, param: &Param, value: String) {
         self.unsaved.lock().insert(param.name.to_owned(), value);
     }

@@ -55,6 +55,11 @@ impl Param {
         matches!(self.kind, Kind::Secret) || self.has(Secret)
     }
 
+    /// Returns its row of the table, unless it is a parameter of Redis without effect.
+    pub(super) fn setting(&self) -> Option<Setting> {
+        SETTINGS.get(self.index).copied()
+    }
+
     pub(crate) fn has(&self, wanted: Trait) -> bool {
         ROWS.get(self.index).is_some_and(|row| row.traits.contains(&wanted))
     }
@@ -83,9 +88,9 @@ impl Setting {
 // The deprecated `Id` has the indexes of the first rows, so new ones go behind `TrackingTableMaxKeys`.
 table! {
     Maxmemory: with(&[OfMachine], common(row("Memory", ("maxmemory", "SIZE"), (Kind::Size { min: 0, max: u64::MAX }, "0"), (Scope::Node, Access::RunTime),
-        "Memory for keys and values: 256mb, 4gb; 0 is no limit\nDefault: 25 % of the machine's memory. In a container with a limit, 60 % of the limit, or 30 % with --replicas 1. For `larder node`, only the memory available at start counts; with `up`, each node has 256mb. Entries, the index and large values count. Buffers of clients come on top, see --maxmemory-clients."))),
-    MaxmemoryPolicy: common(row("Memory", ("maxmemory-policy", "NAME"), (Kind::Choice(Policy::NAMES), "allkeys-lru"), (Scope::Node, Access::RunTime),
-        "Eviction policy when memory is full\nAs in Redis: allkeys- and volatile- with lru, lfu, lrm (least recently modified) or random, volatile-ttl, noeviction; and allkeys-s3fifo, which resists scans. volatile-* evict only keys with a TTL; with noeviction, writes fail with -OOM.")),
+        "Memory for keys and values: 256mb, 4gb; 0 is no limit\nDefault: 25 % of the machine's memory. In a container with a limit, 60 % of the limit, or 30 % with a standby. For `larder node`, only the memory available at start counts; with `up`, each node has 256mb. Entries, the index and large values count. Buffers of clients come on top, see --maxmemory-clients."))),
+    MaxmemoryPolicy: common(row("Memory", ("maxmemory-policy", "NAME"), (Kind::Choice(Policy::NAMES), "volatile-strings-lru"), (Scope::Node, Access::RunTime),
+        "Eviction policy when memory is full\nvolatile-strings-lru evicts keys with a TTL and plain strings, but no queues or counters. allkeys-s3fifo resists scans. As in Redis, there are allkeys- and volatile- with lru, lfu, lrm (least recently modified) or random, and volatile-ttl; these volatile- policies evict only keys with a TTL. With noeviction, writes fail with -OOM. Under the name redis-server, the default is noeviction. It is allkeys-lru for a node outside a cluster, and in a cluster that release 0.4.0 or an earlier one has created.")),
     MaxmemorySamples: row("Memory", ("maxmemory-samples", "NUMBER"), (Kind::Number { min: 1, max: 64 }, "10"), (Scope::Node, Access::RunTime),
         "Number of keys that the LFU policies and volatile-ttl compare for each eviction\nAt most 64. The other policies need no samples."),
     LfuLogFactor: row("Memory", ("lfu-log-factor", "NUMBER"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "10"), (Scope::Node, Access::RunTime),
@@ -139,7 +144,7 @@ table! {
     ClientOutputBufferLimit: row("Limits of a request", ("client-output-buffer-limit", "LIMITS"), (Kind::OutputLimits, OUTPUT_LIMITS), (Scope::Server, Access::RunTime),
         "Close clients that do not read their replies\nWritten as in Redis: `normal HARD SOFT SECONDS` closes a client at once above HARD bytes, or after SECONDS above SOFT; 0 is no limit. In any case a client with 1 MB of unread replies gets no further requests executed; up to 256 MB of requests are read ahead, then it is closed. What MONITOR and client-side caching send to a client may grow to 64 MB."),
     MaxmemoryClients: row("Memory", ("maxmemory-clients", "SIZE"), (Kind::SizeOrPercent, "0"), (Scope::Server, Access::RunTime),
-        "Memory for the buffers of all clients together; 0 is no limit\nA size (256mb), or a percentage (5%) of maxmemory; where maxmemory is 0, and on a coordinator, of the memory that the process may use. Default: 20 % of the cgroup's limit, or of the memory available at start; the servers of `up` share it. Requests, replies and queued commands count; above the limit, the clients with the largest buffers are closed."),
+        "Memory for the buffers of all clients together; 0 is no limit\nA size (256mb), or a percentage (5%) of maxmemory; where maxmemory is 0, and on a coordinator, of the memory that the process may use. Default: 20 % of the cgroup's limit, or of the memory available at start; the coordinator and the nodes of one process share that. Requests, replies and queued commands count; above the limit, the clients with the largest buffers are closed."),
     PipelineMax: row("Nodes behind a coordinator", ("pipeline-max", "NUMBER"), (Kind::Number { min: 1, max: 1_000_000 }, "1024"), (Scope::Coordinator, Access::RunTime),
         "Requests of one client that may be in flight at nodes\nFurther requests of that client stay unread meanwhile."),
     GatherMax: row("Nodes behind a coordinator", ("gather-max", "SIZE"), (Kind::Size { min: 1 << 10, max: 1 << 30 }, "64mb"), (Scope::Coordinator, Access::RunTime),
@@ -200,7 +205,7 @@ table! {
     SnapshotDir: common(row("Memory", ("snapshot-dir", "DIR"), (Kind::Text, ""), (Scope::Node, Access::Start),
         "Directory for snapshots: keys survive an orderly restart\n`larder server` uses --dir for this. The directory is created if necessary. Each separate node needs its own; `up` makes a subdirectory for each of its nodes.")),
     Save: with(&[NeedsDisk, OfMachine], row("Memory", ("save", "RULES"), (Kind::Form(save_rules), ""), (Scope::Node, Access::RunTime),
-        "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nA server saves in --dir, or else in its working directory. A separate node needs --snapshot-dir. A server or a lone node that starts with rules loads its latest snapshot after a crash, which brings back values that were overwritten since.")),
+        "When to save a snapshot: pairs of seconds and changes, such as \"3600 1 60 10000\"\nA server has the rules of Redis by default, and \"\" turns its snapshots off. A separate node needs --snapshot-dir.")),
     StopWritesOnBgsaveError: with(&[OfMachine], row("Memory", ("stop-writes-on-bgsave-error", "yes|no"), (Kind::Bool, "yes"), (Scope::Node, Access::RunTime),
         "Refuse writes while the last save has failed\nIt applies to a node with save rules. Writes get -MISCONF until a save succeeds, since a restart would lose them.")),
     Appendonly: with(&[NeedsDisk, OfMachine], row("Memory", ("appendonly", "yes|no"), (Kind::Bool, "no"), (Scope::Node, Access::RunTime),
@@ -245,8 +250,8 @@ table! {
         "How many milliseconds the slots of a silent node wait for it\nThey are not served meanwhile, and then start empty on other nodes. A standby in sync takes over without this wait, and a node whose port refuses connections is not waited for. A voter that has been down for eight times as long is replaced."),
     ResumeTimeout: row("Cluster", ("resume-timeout", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "60"), (Scope::Shared, Access::RunTime),
         "How many seconds the slots of a stopped node wait for it and its snapshot\nThey are not served meanwhile, and then start empty on other nodes. The time starts anew with each node that returns. A node with an AOF, and a stopped server with a standby, are awaited without limit."),
-    Recovery: row("Cluster", ("recovery", "CHOICE"), (Kind::Choice(Recovery::NAMES), "auto"), (Scope::Shared, Access::RunTime),
-        "What the slots of a cluster start with if no exact copy of their keys is left: exact, latest or auto\nWith exact they start empty, so an overwritten value never returns. With latest they get the newest AOF, snapshot or dropped standby, which may lack the last writes. auto is latest for nodes with --appendonly, and exact for others. For `larder server` with save rules, which --dir gives, the default is latest."),
+    Recovery: row("Cluster", ("recovery", "CHOICE"), (Kind::Choice(Recovery::NAMES), "latest"), (Scope::Shared, Access::RunTime),
+        "What the slots of a cluster start with if no exact copy of their keys is left: exact, latest or auto\nWith exact they start empty, so an overwritten value never returns. With latest they get the newest AOF, snapshot or dropped standby, which may lack the last writes. auto is latest for nodes with --appendonly, and exact for others."),
     SentinelMasterName: row("Cluster", ("sentinel-master-name", "NAMES"), (Kind::Text, "mymaster"), (Scope::Coordinator, Access::RunTime),
         "Names, separated by spaces, under which clients of Redis Sentinel find a coordinator\nGive all servers the same list. Different names lead to different servers. With an empty list, SENTINEL is refused."),
     SentinelPort: row("Cluster", ("sentinel-port", "PORT"), (Kind::Number { min: 0, max: 65_535 }, "0"), (Scope::Coordinator, Access::Start),
@@ -260,7 +265,7 @@ table! {
     ExportFieldTtls: row("Memory", ("export-field-ttls", "CHOICE"), (Kind::Choice(&FieldTtls::NAMES), "refuse"), (Scope::Server, Access::RunTime),
         "How hash fields with a TTL are exported: redis, valkey, drop or refuse\nRedis and Valkey have no common format for them. It applies to `redis-cli --rdb`, and to `larder export` without --field-ttls."),
     ExportStreamFormat: row("Memory", ("export-stream-format", "CHOICE"), (Kind::Choice(&StreamFormat::NAMES), "refuse"), (Scope::Shared, Access::RunTime),
-        "For whom streams with fields of a few rare lengths are exported: old, new or refuse\nRedis 8.8 and Valkey 9.1 read only the new format of these, earlier versions only the old one. It applies to `redis-cli --rdb`, to `larder export` without --stream-format, and to DUMP, which writes the old one instead of refusing."),
+        "For whom streams with fields of a few rare lengths are exported: old, new or refuse\nRedis 8.8 and Valkey 9.1 read only the new format of these, earlier versions only the old one. It applies to `redis-cli --rdb`, to `larder export` without --stream-format, and to DUMP."),
     TlsPort: with(&[OfMember], row("TLS", ("tls-port", "PORT"), (Kind::Number { min: 0, max: 65_535 }, "0"), (Scope::Server, Access::RunTime),
         "Port for connections with TLS; 0 is none\nWith it, --port 0 turns the plain port off. A change needs a restart.")),
     TlsCertFile: row("TLS", ("tls-cert-file", "FILE"), (Kind::Text, ""), (Scope::Server, Access::RunTime),
@@ -295,6 +300,9 @@ table! {
         "Choose the cipher suite by the server's order, not the client's"),
     TlsSessionCaching: row("TLS", ("tls-session-caching", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
         "Let clients resume recent sessions"),
+    TlsReplication: no_flag(config("tls-replication", Kind::Bool, "no")),
+    TlsSessionCacheTimeout: no_flag(config("tls-session-cache-timeout", Kind::Number { min: 0, max: i32::MAX as i64 }, "300")),
+    AofLoadTruncated: no_flag(config("aof-load-truncated", Kind::Bool, "yes")),
     Masterauth: with(&[Secret], no_flag(kept("masterauth", Kind::Text, "", REPLICAS))),
     Masteruser: with(&[Secret], no_flag(kept("masteruser", Kind::Text, "", REPLICAS))),
     TlsClientKeyFilePass: with(&[Secret], no_flag(refused("tls-client-key-file-pass", Kind::Text, "", NO_PASSPHRASE))),

@@ -71,6 +71,12 @@ impl Config {
                 return Err(format!("a change of {} needs a restart", setting.param().name));
             }
         }
+        if wanted.is_yes(Setting::TlsReplication)
+            && !self.is_yes(Setting::TlsReplication)
+            && !self.has_tls_cluster()
+        {
+            return Err("tls-replication needs tls-cluster, and so a restart".to_owned());
+        }
         if self.loads_certificates() {
             // First, so that a file that changes meanwhile is read again.
             let stamp = stamp(&wanted);
@@ -168,7 +174,9 @@ fn load(config: &Config) -> Result<Loaded> {
             let mut server =
                 builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.clone())));
             server.ignore_client_order = is_on(Setting::TlsPreferServerCiphers);
-            if !is_on(Setting::TlsSessionCaching) {
+            // Sessions have no age limit here, so a limit below the default of Redis is kept by resuming none.
+            let has_age_limit = config.number_of(Setting::TlsSessionCacheTimeout) < 300;
+            if !is_on(Setting::TlsSessionCaching) || has_age_limit {
                 server.session_storage = Arc::new(NoServerSessionStorage {});
                 server.send_tls13_tickets = 0;
             }

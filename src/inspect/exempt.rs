@@ -39,7 +39,7 @@ pub(crate) fn share_of_ceiling(store: &Store) -> f64 {
 pub(crate) fn advice(store: &Store, now: u64) -> String {
     let (mut queues, rules) = (store.usage.queues.evicted().latest, store.budget.exemptions());
     let is_exempt =
-        |queue: &EvictedQueue| rules.as_ref().is_some_and(|it| it.covers(queue.db, &queue.name));
+        |queue: &EvictedQueue| rules.as_ref().is_some_and(|it| it.names(queue.db, &queue.name));
     queues.retain(|queue| now < queue.at_ms + ADVICE_MS && !is_exempt(queue));
     let remedies: BTreeSet<String> = queues.iter().map(remedy).collect();
     let remedies = Vec::from_iter(remedies).join("; ");

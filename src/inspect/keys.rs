@@ -100,7 +100,7 @@ fn curve(store: &Store) -> Curve {
     let (limit, used) = (store.budget.limit(), store.budget.used() as u64);
     let memory = if limit > 0 { limit } else { used };
     let saved = store.compression.saved() + store.tier.saved_when_full(&store.budget);
-    let as_now = store.budget.policy() == Policy::AllkeysLru;
+    let as_now = store.budget.policy().order() == Policy::AllkeysLru;
     // The curve counts keys at their full size, so it needs what a full memory holds of that.
     let mut curve = store.usage.curve(memory.max(used + saved), as_now);
     let is_full = limit > 0 && used >= limit - limit / 16;

@@ -6,7 +6,7 @@
 use super::record::{Damaged, Edit, Key, Metadata, Record};
 use crate::collections::Kind;
 use crate::dump::{Assembly, Limits, OwnedValue};
-use crate::store::{Error, Expiry, Hold, Insistence, Keyspace, Store, Str};
+use crate::store::{Error, Expiry, Form, Hold, Insistence, Keyspace, Store, Str};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -131,8 +131,9 @@ impl Receiver {
     ) -> Result<Applied, Damaged> {
         let is_done = match *record {
             Record::String(_, metadata, value) => {
-                let put =
-                    |keyspace: &mut Keyspace<'_>, at| put_string(keyspace, key, value.into(), at);
+                let put = |keyspace: &mut Keyspace<'_>, at| {
+                    put_string(keyspace, key, (value.into(), metadata), at)
+                };
                 self.put(keyspace, key, (metadata, value.len()), put)
             }
             Record::Value(_, metadata, size) => {
@@ -156,8 +157,10 @@ impl Receiver {
                 let edited = self.edit(keyspace, key, edit, execute);
                 keyspace.resume_eviction();
                 let tier = &self.store.tier;
+                // An edit without a deadline leaves a lasting key, unless it is the PERSIST of a plain string.
                 if tier.is_in_use()
-                    && !tier.may_evict(edit.deadline.is_some())
+                    && !(tier.may_evict(edit.deadline.is_some())
+                        && (edit.deadline.is_some() || !self.store.budget.keeps_lasting()))
                     && keyspace.view_stored(key.name).is_none()
                 {
                     tier.note_protection();
@@ -188,7 +191,7 @@ impl Receiver {
         let Arriving { metadata, assembly, .. } = self.arriving.take().ok_or(Damaged)?;
         let value = assembly.finish().map_err(|_| Damaged)?;
         Ok(self.put(keyspace, key, (metadata, value.bytes()), |keyspace, at| match value {
-            OwnedValue::Str(string) => put_string(keyspace, key, (&string).into(), at),
+            OwnedValue::Str(string) => put_string(keyspace, key, ((&string).into(), metadata), at),
             OwnedValue::Object(object) => keyspace.put_any(key.name, object, at.unwrap_or(0)),
         }))
     }
@@ -248,7 +251,8 @@ impl Receiver {
             if is_due && keyspace.set_deadline(key.name, None).is_err() {
                 return Ok(false);
             }
-            let evictions = keyspace.evictions_near(key.name);
+            let (evictions, was_exempt) =
+                (keyspace.evictions_near(key.name), keyspace.is_exempt(key.name));
             (keyspace.now, keyspace.is_replaying) = (then, true);
             let executed = execute(keyspace, edit);
             // The counter is read at the command's time, since the time until now must not make it decay.
@@ -260,7 +264,7 @@ impl Receiver {
             }
             // A command that is too large for deferred eviction may have evicted its own key, and created it anew.
             let has_evicted = keyspace.evictions_near(key.name) != evictions;
-            if !executed? || has_evicted && !keyspace.is_exempt(key.name) {
+            if !executed? || has_evicted && !was_exempt {
                 return Ok(false);
             }
         }
@@ -272,10 +276,11 @@ impl Receiver {
 fn put_string(
     keyspace: &mut Keyspace<'_>,
     key: Key<'_>,
-    value: Str<'_>,
+    (value, metadata): (Str<'_>, Metadata),
     deadline: Option<u64>,
 ) -> Result<(), Error> {
-    keyspace.put(key.name, value, deadline.map_or(Expiry::Never, Expiry::At))
+    let expiry = deadline.map_or(Expiry::Never, Expiry::At);
+    keyspace.put_as(key.name, value, expiry, Form::of_copy(metadata.is_counter))
 }
 
 impl Drop for Receiver {

@@ -15,7 +15,8 @@
 //!
 //! A database is a byte, and a key is a database and a text. Numbers are LEB128, and a text follows its length. Times are
 //! the sender's milliseconds since 1970, in files in Unix time (`stats/clock.rs`); a deadline of 0 is none. `uses` are the idle seconds and a
-//! `counter`, which is the LFU counter plus 1, or 0.
+//! `counter`, which is the LFU counter plus 1, or 0. If a string is a counter (`store::Form`), its idle seconds have a
+//! further digit 0. That changes no number, so a release without such marks reads the record too.
 
 use crate::stats::clock::shifted;
 use crate::store::{DATABASES_MAX, Outline};
@@ -61,6 +62,7 @@ pub(crate) struct Metadata {
     pub(crate) deadline: Option<u64>,
     pub(crate) idle_s: u64,
     pub(super) frequency: Option<u8>,
+    pub(crate) is_counter: bool,
 }
 
 impl Metadata {
@@ -69,6 +71,7 @@ impl Metadata {
             deadline: view.expires_at.map(|at| shifted(at, shift_ms)),
             idle_s: view.idle_s,
             frequency: view.frequency,
+            is_counter: view.form.is_counter(),
         }
     }
 }
@@ -175,6 +178,10 @@ fn head(out: &mut Vec<u8>, kind: u8, key: Key<'_>, metadata: Metadata) {
     begin(out, kind, key);
     number(out, metadata.deadline.unwrap_or(0));
     number(out, metadata.idle_s);
+    if let Some(last) = out.last_mut().filter(|_| metadata.is_counter) {
+        *last |= 0x80;
+        out.push(0);
+    }
     counter(out, metadata.frequency);
 }
 
@@ -266,11 +273,10 @@ impl<'a> Records<'a> {
     }
 
     fn metadata(&mut self) -> Option<Metadata> {
-        Some(Metadata {
-            deadline: self.deadline()?,
-            idle_s: self.number()?,
-            frequency: self.counter()?,
-        })
+        let (deadline, digits) = (self.deadline()?, self.0);
+        let idle_s = self.number()?;
+        let is_counter = matches!(digits[..digits.len() - self.0.len()], [.., _, 0]);
+        Some(Metadata { deadline, idle_s, frequency: self.counter()?, is_counter })
     }
 
     fn counter(&mut self) -> Option<Option<u8>> {

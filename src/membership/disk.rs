@@ -70,6 +70,11 @@ pub struct DataDir {
 }
 
 impl DataDir {
+    /// Returns when a member has last started with a directory.
+    pub(crate) fn started_at(path: &str) -> Option<std::time::SystemTime> {
+        Path::new(path).join(INCARNATION).metadata().and_then(|it| it.modified()).ok()
+    }
+
     /// Opens a directory, and creates it if necessary.
     ///
     /// # Errors
@@ -90,7 +95,7 @@ impl DataDir {
         let lock = open_lock(&path.join("lock")).with_context(what)?;
         if !crate::filesystem::try_lock(&lock, &path).with_context(what)? {
             return Err(anyhow!(
-                "another process uses it: give each server its own --dir, and each node or coordinator its own --data-dir"
+                "another process uses it: stop that process, or give each server its own --dir, and each node or coordinator its own --data-dir"
             ))
             .with_context(what);
         }

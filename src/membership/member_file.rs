@@ -86,7 +86,7 @@ impl MemberFile {
         let directory =
             node.saves.directory().filter(|_| persistence::pending_for(&node).is_none());
         let found = directory.map(persistence::find).transpose()?.flatten();
-        if node.saves.directory().is_some() {
+        if node.saves.has_place() {
             persistence::begin_member(&node, found.is_some())?;
         }
         node.server.member().iter().for_each(|cluster| cluster.stop.set_sealed(found.is_some()));

@@ -13,7 +13,7 @@ use crate::spec::{Group, Spec};
 use crate::state::transactions::ledger::Slots;
 use crate::state::{NodeHandle, Watching};
 use crate::stats::{Event, Timestamp, WorkerStats};
-use crate::store::{self, Keyspace};
+use crate::store::{self, Bound, Keyspace};
 use smallvec::SmallVec;
 use std::collections::HashMap;
 
@@ -202,8 +202,8 @@ pub(super) fn make_room<'a>(
     let mut growth = keyspace.has_large_shard().then(Growth::new);
     // What trimming will have freed, and later writes have not taken.
     let mut spare = 0;
-    let has_exemptions = keyspace.store().is_some_and(|store| store.budget.has_exemptions());
-    let mut exempt_bytes = 0usize;
+    // The requests of those sizes. Their keys are looked up only near the ceiling of exempt keys.
+    let mut writes = SmallVec::<[(u8, Found, Args<'a>); 16]>::new();
     for (db, (found, args)) in requests {
         keyspace.db = db;
         if found.row.has(flag::DENYOOM) {
@@ -217,9 +217,7 @@ pub(super) fn make_room<'a>(
                 continue;
             }
             sizes.push((stored, beyond));
-            if has_exemptions && command::grows_exempt_keys(keyspace, found.row, args) {
-                exempt_bytes = exempt_bytes.saturating_add(stored).saturating_add(beyond);
-            }
+            writes.push((db, found, args));
         }
         // A script or a flush may shrink any collection.
         growth.take_if(|_| found.row.lock.is_whole() && !found.row.has(flag::READONLY));
@@ -227,7 +225,19 @@ pub(super) fn make_room<'a>(
             check_growth(growth, keyspace, found.row, args)?;
         }
     }
-    keyspace.check_ceiling(exempt_bytes)?;
+    let bytes = sizes.iter().map(|(stored, beyond)| stored.saturating_add(*beyond));
+    if keyspace.is_near_ceiling(bytes.clone().fold(0, usize::saturating_add)) {
+        let (mut strictest, mut exempt_bytes) = (Bound::Limit, 0usize);
+        for ((db, found, args), bytes) in writes.into_iter().zip(bytes) {
+            keyspace.db = db;
+            let bound = command::bound_of(keyspace, found.row, args);
+            if bound != Bound::Limit {
+                (strictest, exempt_bytes) =
+                    (strictest.max(bound), exempt_bytes.saturating_add(bytes));
+            }
+        }
+        keyspace.check_bound(strictest, exempt_bytes)?;
+    }
     if sizes.is_empty() { Ok(()) } else { keyspace.make_room_for_all(sizes.into_iter()) }
 }
 

@@ -2,8 +2,8 @@
 
 use super::directory::{self, LATEST, LOG};
 use super::kept::{self, Known};
-use super::manual;
 use super::save::{Content, NO_KEYS, save};
+use super::{manual, named};
 use crate::config::file::{FILE, manual_snapshot};
 use crate::filesystem::{deferred, reserve};
 use crate::slot::SlotSet;
@@ -30,14 +30,16 @@ fn run(node: &NodeHandle) {
     // It outlasts the workers, so that a SAVE during the stop is answered.
     loop {
         reserve::refill();
-        FILE.get().inspect(|file| file.look_for_redis_dump());
+        FILE.get().inspect(|file| *file.redis_dump.lock() = named::outdated_dump(node));
         known.remove_superseded(node);
         if node.log.has_save_failed() && !has_keys(node) {
             // No save could succeed, and the node must be free to become a standby.
             node.log.set_save_failed(false);
         }
         let is_due = || Instant::now() >= retry_at && is_due(node, saved_at.elapsed());
-        if !node.saves.await_request(TICK) && !is_due() {
+        if node.saves.await_request(TICK) {
+            node.server.process.was_asked_to_save.store(true, Relaxed);
+        } else if !is_due() {
             continue;
         }
         node.saves.begin();
@@ -104,7 +106,9 @@ fn save_latest(node: &NodeHandle) -> Result<Saved> {
         !is_moving(&node.server),
         "slots are moving; try again when `larder cluster status` shows none"
     );
-    ensure!(is_suspended(node) || manual_snapshot().is_some() || has_keys(node), NO_KEYS);
+    let needs_directory = node.saves.directory().is_some() || !node.server.save_rules().is_empty();
+    let manual = manual_snapshot().filter(|_| !needs_directory);
+    ensure!(is_suspended(node) || manual.is_some() || has_keys(node), NO_KEYS);
     let fences = node.server.member().and_then(|cluster| cluster.fences.as_ref());
     let first = fences.map(|fences| fences.current());
     let slots = first.as_ref().map_or_else(SlotSet::all, |fence| fence.slots().clone());
@@ -117,7 +121,7 @@ fn save_latest(node: &NodeHandle) -> Result<Saved> {
         }
         Ok(())
     };
-    if let Some(path) = manual_snapshot() {
+    if let Some(path) = manual {
         ensure!(slots == SlotSet::all(), "this node is a standby, or is starting");
         return manual::save(node, path, &check);
     }

@@ -4,6 +4,7 @@ use super::watermark;
 use crate::filesystem::{Draft, create_directory, deferred, open_lock, sync_directory, try_lock};
 use crate::state::NodeHandle;
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -22,7 +23,16 @@ const LOCK_PATIENCE: Duration = Duration::from_secs(2);
 /// How long that snapshot may stay the same size, as it does while it is synced.
 const SYNC_PATIENCE: Duration = Duration::from_secs(60);
 
+/// Returns the directory of a node, and opens it if it was only planned.
 pub(super) fn of(node: &NodeHandle) -> Result<&Path> {
+    // The threads for the log and for snapshots would each take the other's lock for that of another process.
+    static OPENING: Mutex<()> = Mutex::new(());
+    if let Some(path) = node.saves.planned_directory.get() {
+        let _opening = OPENING.lock();
+        if node.saves.directory().is_none() {
+            node.saves.set_directory(path.clone(), lock(path)?);
+        }
+    }
     node.saves.directory().context("there is no --snapshot-dir")
 }
 
@@ -48,7 +58,7 @@ pub(super) fn lock(directory: &Path) -> Result<File> {
     let unusable = || format!("cannot use {} for snapshots (--snapshot-dir)", directory.display());
     create_directory(directory, 0o700).with_context(unusable)?;
     let file = open_lock(&directory.join(LOCK)).with_context(unusable)?;
-    // SHUTDOWN returns before the final snapshot is written, so a script may start the next process that early.
+    // A script that has sent a signal may start the next process before the final snapshot is written.
     let (mut since, mut written) = (Instant::now(), None);
     while !try_lock(&file, directory).with_context(unusable)? {
         let size = fs::metadata(temporary(directory, FINAL)).ok().map(|file| file.len());

@@ -1,12 +1,12 @@
 //! Reads what a snapshot or a log says of itself, without loading it.
 
 use super::directory::is_log;
-use super::format::{Frame, Mark, Reader, Rounds, Summary};
+use super::format::{Frame, Mark, Reader, Rounds, Summary, is_snapshot};
 use super::note;
 use crate::journal::{Record, Records};
 use anyhow::{Context, Result};
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,6 +14,12 @@ pub(super) const BUFFER_BYTES: usize = 256 << 10;
 
 pub(super) fn failed(path: &Path) -> String {
     format!("cannot load {}", path.display())
+}
+
+/// Returns whether a file begins like a snapshot, whatever its name is.
+pub(crate) fn is_snapshot_file(path: &Path) -> bool {
+    let mut start = [0; 16];
+    File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && is_snapshot(&start)
 }
 
 /// What a file says of itself.

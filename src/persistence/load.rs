@@ -60,6 +60,11 @@ pub(crate) fn load(
         (None, Some(rounds)) => {
             let bytes = path.metadata()?.len().saturating_sub(rounds.bytes);
             if bytes > 0 {
+                ensure!(
+                    node.server.config.is_yes(Setting::AofLoadTruncated),
+                    "its last {bytes} bytes are incomplete, and aof-load-truncated is no: start once with \
+                     --aof-load-truncated yes to leave them out"
+                );
                 tracing::warn!(
                     bytes,
                     "the end of the append-only file was not synced, and is incomplete: it is left out"
@@ -206,7 +211,7 @@ fn replay(
                     }
                     let refused =
                         replay.apply(&node.server, block).map_err(|_| anyhow!(damaged(offset)))?;
-                    let has_rules = node.store.budget.has_exemptions();
+                    let has_rules = node.store.budget.exemptions().is_some();
                     let why = if has_rules { ", since exempt keys are never evicted" } else { "" };
                     ensure!(refused == 0 && !replay.may_lack_exempt(), "{no_room}{why}");
                     progress(offset, end);

@@ -1,4 +1,4 @@
-//! The only file of a server whose snapshots are off, by `save ""` or for lack of `dir`. Such a server must leave the
+//! The only file of a lone server whose snapshots are off, by `save ""` or with `port 0`. Such a server must leave the
 //! disk alone until a client asks, and several may share a working directory. So it has no directory of its own and
 //! takes no lock. Like Redis, it replaces the file at SAVE and BGSAVE, and loads it at every start.
 

@@ -65,7 +65,9 @@ pub(crate) fn begin_member(node: &NodeHandle, has_file: bool) -> Result<()> {
         node.saves.is_suspended.store(true, Relaxed);
         return Ok(());
     }
-    if let Some(file) = kept::set_aside(directory::of(node)?, LOG)? {
+    if let Some(directory) = node.saves.directory()
+        && let Some(file) = kept::set_aside(directory, LOG)?
+    {
         tracing::warn!(
             file = %file.display(),
             "the append-only file is not that of a member of a cluster: `larder import FILE ADDR --merge` restores its keys"

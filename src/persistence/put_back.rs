@@ -6,7 +6,7 @@
 
 use super::directory::{self, FINAL, LATEST, LOG, is_log};
 use super::save::{Content, save};
-use super::{kept, manual, rdb};
+use super::{dump_mark, kept, manual};
 use crate::filesystem::link_or_copy;
 use crate::state::NodeHandle;
 use crate::store::Policy;
@@ -32,7 +32,7 @@ pub(crate) fn pending_for(node: &NodeHandle) -> Option<PathBuf> {
 pub(super) fn begin(root: &Path, nodes: &[PathBuf], file: &Path) -> Result<()> {
     tracing::warn!(
         file = %file.display(),
-        "this file was put back or shortened, or outlasts a missing one: the node starts empty, and then loads it"
+        "this file is not the one that the server expects, as when it was put back or shortened: the node starts empty, and then loads it"
     );
     for node in nodes {
         for name in [LATEST, LOG, FINAL].into_iter().filter(|name| node.join(name) != file) {
@@ -59,7 +59,7 @@ pub(super) fn begin_again(nodes: &[PathBuf]) -> Result<()> {
 /// Loads the pending file, if there is one, into the empty node that has all slots.
 pub(crate) fn load_pending(node: &NodeHandle) -> Result<()> {
     let Some(file) = pending_for(node) else { return Ok(()) };
-    rdb::forget_interruption(directory::of(node)?)?;
+    dump_mark::forget_interruption(directory::of(node)?)?;
     // The file is removed afterwards, so none of its keys may be evicted. The load restores the policy.
     node.store.budget.configure(node.store.budget.limit(), Policy::NoEviction);
     manual::load(node, &file)?;

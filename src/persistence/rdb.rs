@@ -6,6 +6,7 @@
 //! The node of `larder server` runs meanwhile, and its log or a stop may save a part. So a mark says first that it is loading.
 
 use super::directory::{self, FINAL, LATEST};
+use super::dump_mark::{LOADING, MARK, is_interrupted, write_mark};
 use super::manual;
 use super::save::{Content, save};
 use crate::command::Replay;
@@ -23,41 +24,15 @@ use crate::stats::unix_us;
 use crate::store::{DATABASES_MAX, Policy, Store};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::{self, File};
-use std::io::{BufReader, ErrorKind, Write};
+use std::io::{BufReader, ErrorKind};
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-/// Has the size and time of the dump. No dump is loaded while it exists.
-const MARK: &str = "rdb.seen";
-const LOADING: &str = "loading\n";
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// Takes a record. The reader is this many percent through.
 pub(crate) type Take<'a> = &'a mut dyn FnMut(Record, u64) -> Result<()>;
-
-fn is_interrupted(directory: &Path) -> bool {
-    fs::read_to_string(directory.join(MARK)).is_ok_and(|mark| mark == LOADING)
-}
-
-/// Records that a node has no part of a dump any more, so that its next keys are not flushed as such a part.
-pub(super) fn forget_interruption(directory: &Path) -> Result<()> {
-    if is_interrupted(directory) { directory::remove(directory, MARK) } else { Ok(()) }
-}
-
-/// Returns whether a node with this directory would look at the files, or has a part of them.
-pub(crate) fn is_due(directory: &Path, files: &RedisFiles) -> bool {
-    is_interrupted(directory) || files.path().exists() && !directory.join(MARK).exists()
-}
-
-fn write_mark(directory: &Path, mark: &str) -> Result<()> {
-    let write = || {
-        let mut draft = directory::draft(directory, MARK)?;
-        draft.file.write_all(mark.as_bytes())?;
-        draft.commit()
-    };
-    write().with_context(|| format!("cannot write {}", directory.join(MARK).display()))
-}
 
 /// Makes the keys of a node durable.
 fn keep(node: &NodeHandle) -> Result<()> {
@@ -135,7 +110,7 @@ pub(crate) fn load_redis_files_once(
         keep(node)?;
         node.server.config.apply_to(store);
         node.saves.note_load(keys(), node.server.change_count(&keyspace()));
-        tracing::info!(%file, keys = keys(), "{kind} loaded; it is neither read again nor updated");
+        tracing::info!(%file, keys = keys(), "{kind} loaded; it is not read again");
     }
     write_mark(directory, &mark)
 }

@@ -53,7 +53,7 @@ pub(super) fn save(
         draft.commit()?;
         if node.server.process.is_server() {
             watermark::set(&path, written.0.unix_ms);
-            named::publish(&path, &written.0);
+            named::publish(node, &path, &written.0);
         }
         *node.saves.newest.lock() = Note::read(&written.0.note).map(|note| note.provenance);
         anyhow::Ok(written)

@@ -87,6 +87,7 @@ pub(crate) fn triage(root: &Path, nodes: &[PathBuf], lone: Option<&Lone>) -> Res
         }
         return Ok(());
     };
+    named::adopt_dump(nodes.is_empty())?;
     let named = named_snapshot().filter(|path| path.exists());
     let named = named.map(Candidate::read).transpose().map_err(refusal)?;
     let substitute = named

@@ -43,7 +43,7 @@ pub(super) fn introduce_server(plan: &Plan, coordinator: &Server) {
         say(&format!("Disk for cold values: {size} in {}{standby}", directory.display()));
     }
     let (directory, rules) =
-        (config.text_of(Setting::SnapshotDir), node.config.text_of(Setting::Save));
+        (plan.snapshot_dir.clone().unwrap_or_default(), node.config.text_of(Setting::Save));
     if let Some(file) = manual_snapshot().filter(|file| file.exists()) {
         return say(&format!(
             "On disk, in {}: the last SAVE, which every start loads",
@@ -51,7 +51,7 @@ pub(super) fn introduce_server(plan: &Plan, coordinator: &Server) {
         ));
     }
     say(&match directory.as_str() {
-        "" => "On disk: no keys, so a stop loses them. --dir keeps them".to_owned(),
+        "" => "On disk: no keys, as snapshots are off, so a stop loses them".to_owned(),
         _ if node.config.number_of(Setting::Appendonly) != 0 => {
             format!("On disk, in {directory}: an append-only file of all changes")
         }

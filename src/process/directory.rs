@@ -8,6 +8,7 @@ use super::memory;
 use super::options::{Options, Preset};
 use super::plan::{NODE_DIR, Plan, STANDBY_DIR};
 use crate::cluster::metadata::Metadata;
+use crate::cluster::{ClusterTable, NodeId};
 use crate::config::file::{FILE, Logins};
 use crate::config::{Misuse, find, format_size, parse_size};
 use crate::filesystem::{Draft, create_directory, deferred, reserve};
@@ -15,11 +16,17 @@ use crate::membership::{ClusterKey, DataDir};
 use crate::persistence::{self, Lone};
 use crate::store::Tier;
 use anyhow::{Context, Result, bail};
+use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const KEY_FILE: &str = "cluster.key";
 const LOGINS_FILE: &str = "logins.json";
+/// Has the number of standbys of a server's last start.
+const REPLICAS_FILE: &str = "replicas";
+/// The nodes of one process start within this time.
+const ONE_START: Duration = Duration::from_secs(60);
 /// The room that a start needs for the slot table and the other small files of the members.
 const START_BYTES: u64 = 128 << 10;
 
@@ -31,6 +38,47 @@ pub(super) struct Stored {
     pub(super) is_alone: bool,
     /// No other process can hold a lease of this cluster, so the authority need not wait for one to end.
     pub(super) is_private: bool,
+}
+
+/// Returns the number of standbys of a node. Unless `--replicas` says, a server has one if it is about to become a part of a
+/// cluster, and keeps what it has if it is one already.
+pub(super) fn replicas(options: &Options, plan: &Plan) -> u16 {
+    let is_given = FILE.get().is_none_or(|file| file.at_start.is_given("replicas"));
+    let path = plan.data_dir.as_ref().filter(|_| plan.preset == Preset::Server && !is_given);
+    let Some(path) = path else { return options.replicas };
+    let is_new = !Path::new(&format!("{path}/{NODE_DIR}1")).exists();
+    // A directory that cannot be read is repaired or refused later, with the reason.
+    let grows = || !plan.join.is_empty() && !has_met_others(path).unwrap_or(true);
+    u16::from(match is_new {
+        true => !plan.join.is_empty() || plan.key_file.is_some(),
+        false => had_standby(path) || grows(),
+    })
+}
+
+/// Returns whether the last start of the server with this data directory had a standby.
+fn had_standby(path: &str) -> bool {
+    if let Ok(count) = fs::read_to_string(format!("{path}/{REPLICAS_FILE}")) {
+        return count.trim() != "0";
+    }
+    // Up to 0.4.0, only the times of the last starts tell, as the directory of a former standby stays.
+    let [node, standby] =
+        [NODE_DIR, STANDBY_DIR].map(|it| DataDir::started_at(&format!("{path}/{it}1")));
+    standby.is_some_and(|standby| node.is_none_or(|node| node < standby + ONE_START))
+}
+
+/// Returns whether the server with this data directory has been in a cluster with other machines.
+fn has_met_others(path: &str) -> Result<bool> {
+    let (data, node) = (DataDir::open(path)?, DataDir::open(&format!("{path}/{NODE_DIR}1"))?);
+    Ok(match data.read_table()? {
+        Some(table) => names_others(&table, &[node.member_id()?]) || data.is_in_group()?,
+        // Only a leader can have sent the metadata.
+        None => data.is_in_group()? || data.metadata()? != Metadata::default(),
+    })
+}
+
+fn names_others(table: &ClusterTable, own: &[NodeId]) -> bool {
+    let standbys = table.streams().map(|(_, stream)| &stream.standby);
+    table.members.values().chain(standbys).any(|it| !own.contains(&it.id))
 }
 
 pub(super) fn open(options: &Options, plan: &Plan) -> Result<Stored> {
@@ -50,6 +98,8 @@ pub(super) fn open(options: &Options, plan: &Plan) -> Result<Stored> {
         Some(path) => {
             DataDir::repair_server(path, &node_directories(plan, path), !plan.join.is_empty())?;
             let lone = prepare_alone(options, plan, path)?;
+            let count = format!("{}\n", options.replicas);
+            deferred::replace(&Path::new(path).join(REPLICAS_FILE), count.as_bytes())?;
             if let Some(root) = &plan.snapshot_dir {
                 let lone = lone.as_ref().filter(|_| plan.join.is_empty());
                 persistence::triage(root.as_ref(), &node_directories(plan, root), lone)?;
@@ -97,7 +147,9 @@ fn key(plan: &Plan) -> Result<ClusterKey> {
             draft.file.write_all(key.to_text().as_bytes())?;
             draft.commit()
         };
-        store().with_context(|| format!("cannot write {path}"))?;
+        store().with_context(|| {
+            format!("cannot write {path}: give --dir a directory for the keys, or --save \"\" to keep none on disk")
+        })?;
     }
     Ok(key)
 }
@@ -121,9 +173,10 @@ fn prepare_alone(options: &Options, plan: &Plan, path: &str) -> Result<Option<Lo
     let nodes = nodes.collect::<Result<Vec<_>>>()?;
     let ids = nodes.iter().map(DataDir::member_id).collect::<Result<Vec<_>>>()?;
     let table = data.read_table()?.unwrap_or_default();
-    let standbys = table.streams().map(|(_, stream)| &stream.standby);
-    let has_others = table.members.values().chain(standbys).any(|it| !ids.contains(&it.id));
-    if has_others || data.is_in_group()? || table.epoch == 0 && !plan.join.is_empty() {
+    if names_others(&table, &ids)
+        || data.is_in_group()?
+        || table.epoch == 0 && !plan.join.is_empty()
+    {
         // The users are the cluster's from now on, even if the server is alone again one day.
         Logins::default().write(&data.path().join(LOGINS_FILE))?;
         return Ok(None);
@@ -165,8 +218,7 @@ fn prefer_own_files(options: &Options, data: &DataDir, nodes: &[DataDir]) -> Res
     let Some(file) = FILE.get() else { return Ok(()) };
     let content = &file.at_start;
     let is_given = |name: &str| {
-        (content.values.contains_key(name) || content.overridden.contains(name))
-            && find(name.as_bytes()).is_some_and(|param| !param.is_uniform())
+        content.is_given(name) && find(name.as_bytes()).is_some_and(|param| !param.is_uniform())
     };
     let has = |name| options.flag(name).is_some_and(|value| !value.is_empty());
     let now = Logins {
@@ -205,7 +257,7 @@ fn check_room(options: &Options, directory: &str) -> Result<()> {
         .filter(|it| it.file.summary.used_memory > limit + Tier::capacity_of(maxdisk))
     {
         bail!(Misuse(format!(
-            "the keys take {}, but beside a standby the default --maxmemory is {}: give that flag",
+            "the keys take {}, but beside a standby the default --maxmemory is {}: give that flag, or --replicas 0",
             format_size(found.file.summary.used_memory),
             format_size(limit)
         )));

@@ -10,6 +10,8 @@ pub(crate) const BIND: &str = "LARDER_DEFAULT_BIND";
 pub(crate) const DIR: &str = "LARDER_DEFAULT_DIR";
 /// The default of `metrics`. If its port is taken, as by redis_exporter, the process starts without it.
 pub(crate) const METRICS: &str = "LARDER_DEFAULT_METRICS";
+/// Set if the container was started as `redis-server` or `valkey-server`, which evict no keys by default.
+pub(crate) const AS_REDIS_SERVER: &str = "LARDER_AS_REDIS_SERVER";
 /// A Unix socket that serves `/healthz`, so that the image's health check works with any ports, TLS and password.
 pub(crate) const HEALTH_SOCKET: &str = "LARDER_HEALTH_SOCKET";
 

@@ -5,7 +5,7 @@ use super::http::{bind_metrics, serve_metrics};
 use super::membership::Membership;
 use super::options::{Options, Preset};
 use super::plan::{Member, Plan, Requests};
-use super::{banner, file, memory, sentinel, snapshots, tier, uniform};
+use super::{banner, file, memory, precedence, sentinel, snapshots, tier, uniform};
 use crate::cluster::SlotTable;
 use crate::config::{
     Config, Misuse, NodeAuth, PARAMS, SavedPassword, Setting, format_size, port_of,
@@ -205,6 +205,9 @@ impl<'a> Starter<'a> {
         load_users(&server, member.number == 0)?;
         let membership =
             Membership::prepare(self.options, self.plan, self.stored, member, &server)?;
+        if member.number == 0 && membership.is_some() {
+            precedence::read(&server, self.options, self.plan)?;
+        }
         self.memberships.extend(membership);
         if member.number == 0 {
             uniform::read(&server, self.options)?;
@@ -225,6 +228,11 @@ impl<'a> Starter<'a> {
         };
         config.set_number_of(Setting::Maxmemory, limit);
         config.set_number_of(Setting::ClusterEnabled, self.plan.is_cluster.into());
+        let has_own_policy = self.options.flag("maxmemory-policy").is_some();
+        if !has_own_policy {
+            let policy = memory::default_policy(self.options, self.plan.is_cluster);
+            config.set_number_of(Setting::MaxmemoryPolicy, policy as u64);
+        }
         let policy = config.choice_of::<Policy>(Setting::MaxmemoryPolicy);
         let new = if self.plan.is_cluster { Store::by_slot } else { Store::new };
         let store = Arc::new(new(limit, policy));
@@ -246,6 +254,7 @@ impl<'a> Starter<'a> {
         detail(&format!("{name} {addr}  {memory}, policy {policy}, workers {workers}"));
         banner::introduce_tls(&server, addr);
         server.metadata.has_own_maxmemory.store(has_own_limit, Relaxed);
+        server.metadata.has_default_policy.store(!has_own_policy, Relaxed);
         if self.plan.is_cluster && !why.is_empty() {
             server.default_maxmemory.get_or_init(|| why);
         }

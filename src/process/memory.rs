@@ -1,8 +1,9 @@
 //! Memory limits: the default for clients, and warnings about limits that are probably mistakes.
 
 use super::options::{Options, Preset};
-use crate::config::format_size;
+use crate::config::{Config, Misuse, Setting, format_size};
 use crate::stats::process;
+use crate::store::Policy;
 
 /// Memory of each node of `up`, in bytes.
 const UP_MAXMEMORY: u64 = 256 << 20;
@@ -27,10 +28,37 @@ pub(super) fn default_for_keys(options: &Options) -> (u64, String) {
     )
 }
 
+/// Returns the default `maxmemory-policy`. A node outside a cluster is a plain cache, as a part of a fixed list is. A
+/// cluster of an earlier release has that default too.
+pub(super) fn default_policy(options: &Options, is_new_cluster: bool) -> Policy {
+    match is_new_cluster {
+        true if options.is_redis_server => Policy::NoEviction,
+        true => Policy::VolatileStringsLru,
+        false => Policy::AllkeysLru,
+    }
+}
+
 /// Returns the default memory limit for the clients of a server. The coordinator and the nodes of `up` each get an
 /// equal share of what a single server would get.
 pub(super) fn default_for_clients(options: &Options) -> u64 {
     process::default_clients_memory() / (1 + u64::from(options.nodes))
+}
+
+/// Refuses a `maxmemory` that a server cannot hold twice. The system would end the server once its standby has filled, and
+/// the same would happen on all machines at once.
+pub(super) fn check_standby(options: &Options, config: &Config) -> Result<(), Misuse> {
+    let (limit, usable) = (config.number_of(Setting::Maxmemory), process::usable_memory());
+    let has_standby = options.preset == Preset::Server && options.replicas > 0;
+    if !has_standby || usable == 0 || limit <= usable / 2 {
+        return Ok(());
+    }
+    Err(Misuse(format!(
+        "--maxmemory {}: a standby takes as much again, but only {} of memory are there. Give --maxmemory {} or less, or \
+         --replicas 0 for a cluster without standbys",
+        format_size(limit),
+        format_size(usable),
+        format_size((usable / 100 * 35) >> 20 << 20)
+    )))
 }
 
 /// Warns about an unreasonable limit. Each of `nodes` nodes in this process has this limit, and uses `empty` bytes

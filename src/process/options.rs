@@ -33,6 +33,8 @@ pub(crate) struct Options {
     pub(crate) nodes: u16,
     /// The standbys for each of these nodes.
     pub(crate) replicas: u16,
+    /// The process was started as `redis-server` or `valkey-server`.
+    pub(crate) is_redis_server: bool,
     /// `up --fixed`.
     pub(crate) is_fixed: bool,
     /// `coordinator --authority`.

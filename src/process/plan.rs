@@ -6,6 +6,7 @@ mod tests;
 
 use super::layout::{Layout, STEP};
 use super::options::{Options, Preset};
+use crate::config::file::opens_directory_on_demand;
 use crate::config::{Config, Misuse, PARAMS, Setting, check_address, port_of, split_addresses};
 use crate::server::Role;
 use anyhow::{Context, Result, bail, ensure};
@@ -92,7 +93,8 @@ impl Plan {
     /// `config` has the values of the parameters among the options.
     pub(super) fn new(options: &Options, config: &Config) -> Result<Self> {
         let preset = options.preset;
-        let snapshot_dir = given(config, Setting::SnapshotDir);
+        let snapshot_dir =
+            given(config, Setting::SnapshotDir).filter(|_| !opens_directory_on_demand());
         let key_file = given(config, Setting::ClusterKeyFile);
         let listed_nodes =
             if preset == Preset::Coordinator { options.listed_nodes()? } else { Vec::new() };

@@ -2,7 +2,7 @@
 
 use super::options::Preset;
 use super::plan::Plan;
-use super::{banner, file, uniform};
+use super::{banner, file, precedence, uniform};
 use crate::cluster::{ClusterHandle, ClusterTable, Owner, SLOTS};
 use crate::config::Setting;
 use crate::filesystem::deferred;
@@ -17,6 +17,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -34,13 +35,17 @@ const FOUNDING: &str = "a new cluster begins when all machines of --join run, ea
 pub(super) async fn announce(plan: &Plan, running: &Running) {
     let main = &running.server;
     if let Some(cluster) = main.cluster_handle() {
+        let overrides = crate::task::spawn(precedence::submit(main.clone()));
         match plan.preset {
             Preset::Server => {
-                loaded(running, cluster).await;
+                loaded(running, cluster, &overrides).await;
                 hold_rolling_update(main, cluster);
             }
             Preset::Up => formed(running, cluster).await,
             Preset::Node | Preset::Coordinator => {}
+        }
+        if plan.preset.has_several_members() {
+            drop(overrides.await);
         }
         let is_whole_cluster =
             plan.preset == Preset::Up || plan.preset == Preset::Server && plan.join.is_empty();
@@ -104,8 +109,9 @@ fn routes_all_slots(cluster: &ClusterHandle) -> bool {
     (0..SLOTS as u16).all(|slot| matches!(routes.owner(slot), Owner::Node(_)))
 }
 
-/// Waits until a server serves all slots, with the keys of the Redis that it replaces.
-async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>) {
+/// Waits until a server serves all slots, with the keys of the Redis that it replaces. It serves no client before the cluster
+/// has stored the `overrides` of its flags and files.
+async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>, overrides: &JoinHandle<()>) {
     let (server, nodes) = (&coordinator.server, coordinator.server.process.nodes());
     let mut remind_at = Instant::now() + PATIENCE;
     let mut partial_since = Instant::now();
@@ -116,7 +122,7 @@ async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>) {
         }
         if !report.serving || server.process.is_alone() {
             partial_since = Instant::now();
-        } else if partial_since.elapsed() >= PATIENCE {
+        } else if partial_since.elapsed() >= PATIENCE && overrides.is_finished() {
             // The missing slots may wait for a machine that is down. Clients must get the other keys meanwhile.
             hold_rolling_update(server, cluster);
             server.process.end_loading();

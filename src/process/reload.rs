@@ -4,6 +4,7 @@
 
 use super::file::Loaded;
 use super::memory;
+use super::options::Options;
 use crate::acl::{self, DEFAULT};
 use crate::cluster::metadata::Edit;
 use crate::command::{configured_users, password_change, reconfigure_process};
@@ -32,7 +33,7 @@ pub(super) fn reload(reread: Reread<'_>, main: &Server) {
 fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, main: &Server) -> Result<()> {
     let mut new = Saved { values: loaded.values()?, users: loaded.users()? };
     let overridden = &loaded.content.overridden;
-    // In a cluster, what is stored wins over the file of one member.
+    // In a cluster, the file of one member overrides what is stored only at a start.
     let is_alone = main.process.is_alone();
     // Other users also replace a `default` that only ACL SETUSER has given a password.
     let replaces_default = is_alone && new.users != saved.users && !main.config.has_password();
@@ -44,7 +45,7 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, main: &Server) -> Resu
         "the file no longer has a password: if that is meant, write `requirepass \"\"`, or restart"
     );
     let cluster = main.metadata.current();
-    let (mut changes, mut at_restart, mut of_cluster) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut changes, mut at_restart) = (Vec::new(), Vec::new());
     let names: BTreeSet<String> = saved.values.keys().chain(new.values.keys()).cloned().collect();
     for name in names.iter().map(String::as_str) {
         let (before, value) = (saved.values.get(name), new.values.get(name));
@@ -59,11 +60,10 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, main: &Server) -> Resu
         };
         match find(name.as_bytes()).filter(can_change) {
             Some(param) if is_alone || !cluster.settings.contains_key(name) => {
-                changes.push((param, complete(param, value, loaded)));
+                changes.push((param, complete(param, value, loaded, main)));
                 continue;
             }
-            Some(_) => of_cluster.push(name),
-            None => at_restart.push(name),
+            _ => at_restart.push(name),
         }
         // It still differs at the next signal.
         match before {
@@ -80,7 +80,7 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, main: &Server) -> Resu
                 .any(|(param, value)| matches!(param.kind, Kind::Secret) && value.is_empty()),
             "the users cannot change now, so requirepass cannot be removed"
         );
-        if has_acl_file { &mut at_restart } else { &mut of_cluster }.push("user");
+        at_restart.push("user");
         new.users.clone_from(&saved.users);
     }
     let changes: Vec<Change<'_>> =
@@ -112,12 +112,6 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, main: &Server) -> Resu
     if !at_restart.is_empty() {
         tracing::warn!("these changes need a restart: {}", at_restart.join(", "));
     }
-    if !of_cluster.is_empty() {
-        let has_users = of_cluster.contains(&"user");
-        let hint = if has_users { "; change its users by ACL SETUSER and ACL DELUSER" } else { "" };
-        let names = of_cluster.join(", ");
-        tracing::warn!("the cluster's values win over these changes: {names}{hint}");
-    }
     tracing::info!(changed = changed.join(" "), "configuration reloaded");
     Ok(())
 }
@@ -129,14 +123,19 @@ fn decides_login(file: &Saved) -> bool {
 }
 
 /// Returns the value that a parameter would have after a start.
-fn complete(param: &Param, value: Option<&String>, loaded: &Loaded) -> String {
+fn complete(param: &Param, value: Option<&String>, loaded: &Loaded, main: &Server) -> String {
+    let replicas = (main.process.nodes().len() > 1).into();
+    let options = &Options { replicas, ..loaded.options.clone() };
     let is = |id: Setting| param.index == id as usize;
     match value {
         Some(value) if is(Setting::ClientOutputBufferLimit) => format!("{} {value}", param.default),
         Some(value) => value.clone(),
-        None if is(Setting::Maxmemory) => memory::default_for_keys(&loaded.options).0.to_string(),
-        None if is(Setting::MaxmemoryClients) => {
-            memory::default_for_clients(&loaded.options).to_string()
+        None if is(Setting::Maxmemory) => memory::default_for_keys(options).0.to_string(),
+        None if is(Setting::MaxmemoryClients) => memory::default_for_clients(options).to_string(),
+        None if is(Setting::MaxmemoryPolicy) => {
+            memory::default_policy(options, main.metadata.current().has_safe_defaults)
+                .name()
+                .to_owned()
         }
         None => param.default.to_owned(),
     }

@@ -3,6 +3,7 @@
 
 use super::plan::{Member, NODE_DIR, STANDBY_DIR};
 use crate::cluster::SlotTable;
+use crate::config::file::opens_directory_on_demand;
 use crate::config::{Config, Misuse, Setting};
 use crate::persistence;
 use crate::server::{Running, Server};
@@ -52,6 +53,10 @@ pub(super) fn open(node: &NodeHandle, member: &Member) -> Result<()> {
     let Some(path) = directory(&server.config) else {
         return persistence::open_without_directory(node);
     };
+    if opens_directory_on_demand() {
+        node.saves.planned_directory.get_or_init(|| path.join(inner.map_or("", String::as_str)));
+        return persistence::open_without_directory(node);
+    }
     check_layout(&path, inner.map(|_| if server.member().is_some() { NODE_DIR } else { SLOTS }))?;
     match (server.member(), inner) {
         (Some(_), _) => persistence::open(node, &inner.map_or(path.clone(), |it| path.join(it))),

@@ -35,14 +35,16 @@ pub(super) struct Position {
     /// What the removal of the entry frees, in bytes, and whether the store has removed its key.
     bytes: u32,
     is_released: bool,
+    /// The key has no TTL. It is no plain string either, or it would not be indexed.
+    is_lasting: bool,
     /// The key is never evicted, so its entry counts towards the ceiling of exempt keys.
     is_exempt: bool,
 }
 
 impl Position {
-    pub(super) fn new(at: usize, bytes: usize) -> Self {
+    pub(super) fn new(at: usize, bytes: usize, is_lasting: bool) -> Self {
         let bytes = bytes.try_into().unwrap_or(u32::MAX);
-        Position { at: at as u32, bytes, is_released: false, is_exempt: false }
+        Position { at: at as u32, bytes, is_released: false, is_lasting, is_exempt: false }
     }
 
     fn exempt_bytes(self) -> usize {
@@ -71,7 +73,10 @@ pub(super) struct Positions {
 
 impl Positions {
     pub(super) fn insert(&mut self, key: &Arc<[u8]>, mut position: Position) {
-        position.is_exempt = self.exemptions.as_ref().is_some_and(|rules| rules.covers(DB, key));
+        position.is_exempt = self
+            .exemptions
+            .as_ref()
+            .is_some_and(|rules| rules.covers(DB, key, position.is_lasting));
         self.exempt_bytes += position.exempt_bytes();
         self.released_bytes += if position.is_released { position.bytes as usize } else { 0 };
         self.by_key.insert(Key::of(key), position);
@@ -110,8 +115,10 @@ impl Positions {
         let mut last = None;
         for (key, position) in self.by_key.range_mut((from, Bound::Unbounded)).take(REVIEWED) {
             self.exempt_bytes -= position.exempt_bytes();
-            position.is_exempt =
-                self.exemptions.as_ref().is_some_and(|rules| rules.covers(DB, &key.name));
+            position.is_exempt = self
+                .exemptions
+                .as_ref()
+                .is_some_and(|rules| rules.covers(DB, &key.name, position.is_lasting));
             self.exempt_bytes += position.exempt_bytes();
             last = Some(key);
         }

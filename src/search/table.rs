@@ -245,7 +245,9 @@ impl Table {
         let entry = Arc::new(entry);
         self.put(position, Loose { entry: entry.clone(), codes });
         let bytes = entry.bytes() + POSITION_BYTES + self.bytes_of_row(position) + posting_bytes;
-        self.positions.lock().insert(&entry.key, Position::new(position, bytes));
+        self.positions
+            .lock()
+            .insert(&entry.key, Position::new(position, bytes, entry.expires_at == u64::MAX));
     }
 
     /// Removes a key, and leaves a hole. Moving an entry would change all of its postings, and mostly a new key follows.

@@ -82,13 +82,14 @@ impl Process<Server> {
 
 impl Server {
     /// Returns the `save` rules that apply. Beside a log, these are only rules from a flag, a file or CONFIG SET: the log
-    /// has all that a snapshot would have, which would only take room and disk time.
+    /// has all that a snapshot would have, which would only take room and disk time. But a job that copies `dump.rdb` relies on
+    /// the default rules.
     pub(crate) fn save_rules(&self) -> String {
         let rules = self.config.text_of(Setting::Save).to_string();
         let at_start = FILE.get().map(|file| &file.at_start);
-        let are_default = at_start
-            .is_some_and(|it| it.has_default_save && it.value("save") == rules)
-            && !self.metadata.current().settings.contains_key("save");
+        let are_default = at_start.is_some_and(|it| {
+            it.has_default_save && !it.has_dump_of_jobs && it.value("save") == rules
+        }) && !self.metadata.current().settings.contains_key("save");
         if are_default && self.config.is_yes(Setting::Appendonly) { String::new() } else { rules }
     }
 

@@ -38,6 +38,8 @@ pub(crate) struct MetadataHandle {
     until_ms: AtomicU64,
     /// The node was started with a `maxmemory`.
     pub(crate) has_own_maxmemory: AtomicBool,
+    /// The node was started without a `maxmemory-policy`, and has the default of this release.
+    pub(crate) has_default_policy: AtomicBool,
     /// The cluster ends with this process: `up` without a directory. Only CONFIG REWRITE can keep its metadata.
     pub(crate) is_transient: AtomicBool,
     /// The names and values of a coordinator's flags for the whole cluster.

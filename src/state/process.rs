@@ -1,6 +1,7 @@
 //! What the members of a process share while they run. `lifecycle.rs` has the methods that look into the members.
 
 use crate::cluster::{ClusterId, set_skips_pauses};
+use crate::config::Precedence;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock, Weak};
@@ -19,6 +20,8 @@ pub(crate) struct Process<M> {
     pub(crate) sentinel: OnceLock<Weak<M>>,
     /// The cluster whose table the coordinator had at its start. The nodes of a server must join no other one.
     pub(crate) home: OnceLock<ClusterId>,
+    /// When the flags and files of a member of a cluster override what the cluster has stored.
+    pub(crate) precedence: OnceLock<Precedence>,
     /// Locked while settings change, so that concurrent changes reach all members in the same order.
     pub(crate) configuring: Mutex<()>,
     /// Why `/healthz` still holds a rolling update back after the start of a server.
@@ -29,6 +32,8 @@ pub(crate) struct Process<M> {
     pub(super) is_loading: AtomicBool,
     /// A lone server has been told to save and stop.
     pub(super) is_closing: AtomicBool,
+    /// A client has asked for a snapshot, by SAVE, BGSAVE or SHUTDOWN.
+    pub(crate) was_asked_to_save: AtomicBool,
 }
 
 impl<M> Process<M> {
@@ -39,12 +44,14 @@ impl<M> Process<M> {
             members: Mutex::default(),
             sentinel: OnceLock::new(),
             home: OnceLock::new(),
+            precedence: OnceLock::new(),
             configuring: Mutex::default(),
             why_unprotected: Mutex::default(),
             last_client_id: Arc::default(),
             is_alone: AtomicBool::new(false),
             is_loading: AtomicBool::new(is_server),
             is_closing: AtomicBool::new(false),
+            was_asked_to_save: AtomicBool::new(false),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::eviction::policy::Policy;
 use super::eviction::stamp::Decay;
+use super::exemptions::ALLOWANCE_PART;
 use super::journal::horizon::Horizon;
 use super::{Exemptions, ceiling_of};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
@@ -46,7 +47,8 @@ pub struct Budget {
     allows_holds: AtomicBool,
     policy: AtomicU8,
     exemptions: Mutex<Option<Arc<Exemptions>>>,
-    has_exemptions: AtomicBool,
+    /// [`Budget::ceiling`], or `u64::MAX` if there is none. Every write compares with it.
+    ceiling: AtomicU64,
     /// Counts the changes of the policy and the exemptions, so that a shard notices both by one comparison.
     version: AtomicU32,
     samples: AtomicU32,
@@ -82,7 +84,7 @@ impl Budget {
             allows_holds: AtomicBool::new(false),
             policy: AtomicU8::new(0),
             exemptions: Mutex::default(),
-            has_exemptions: AtomicBool::new(false),
+            ceiling: AtomicU64::new(u64::MAX),
             version: AtomicU32::new(0),
             samples: AtomicU32::new(10),
             log_factor: AtomicU32::new(10),
@@ -104,6 +106,7 @@ impl Budget {
             self.held_limit.fetch_max(earlier, Relaxed);
         }
         let before = self.limit.swap(limit, Relaxed);
+        self.update_ceiling();
         let old = self.policy.swap(policy as u8, Relaxed);
         if old != policy as u8 {
             self.version.fetch_add(1, Release);
@@ -126,19 +129,27 @@ impl Budget {
     pub(crate) fn set_exemptions(&self, rules: Option<Exemptions>) {
         let mut current = self.exemptions.lock().unwrap_or_else(PoisonError::into_inner);
         if current.as_deref() != rules.as_ref() {
-            self.has_exemptions.store(rules.is_some(), Relaxed);
             *current = rules.map(Arc::new);
             self.version.fetch_add(1, Release);
         }
+        drop(current);
+        self.update_ceiling();
+    }
+
+    /// Must follow each change of the limit in force or of the rules. The lock keeps an outdated result from being the last.
+    fn update_ceiling(&self) {
+        let rules = self.exemptions.lock().unwrap_or_else(PoisonError::into_inner);
+        let limit = Some(self.limit_in_force()).filter(|&limit| limit != 0 && rules.is_some());
+        self.ceiling.store(limit.map_or(u64::MAX, ceiling_of), Relaxed);
     }
 
     pub(crate) fn exemptions(&self) -> Option<Arc<Exemptions>> {
         self.exemptions.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    #[inline]
-    pub(crate) fn has_exemptions(&self) -> bool {
-        self.has_exemptions.load(Relaxed)
+    /// Returns whether lasting keys are exempt.
+    pub(crate) fn keeps_lasting(&self) -> bool {
+        self.exemptions().is_some_and(|rules| rules.keeps_lasting())
     }
 
     /// Returns the memory of exempt keys, in bytes.
@@ -154,13 +165,19 @@ impl Budget {
 
     /// Returns how much memory exempt keys may take; 0 if there is no limit or no rule.
     pub(crate) fn ceiling(&self) -> u64 {
-        if self.has_exemptions() { ceiling_of(self.limit_in_force()) } else { 0 }
+        Some(self.ceiling.load(Relaxed)).filter(|&it| it != u64::MAX).unwrap_or(0)
     }
 
     /// Returns whether `need` more bytes of exempt keys would exceed their ceiling.
     #[inline]
     pub(crate) fn exceeds_ceiling(&self, need: usize) -> bool {
-        self.has_exemptions() && (1..self.exempt() + need as u64).contains(&self.ceiling())
+        self.exempt() + need as u64 > self.ceiling.load(Relaxed)
+    }
+
+    /// Does the same for their ceiling with the allowance of small keys.
+    pub(super) fn exceeds_allowance(&self, need: usize) -> bool {
+        let ceiling = self.ceiling.load(Relaxed);
+        self.exempt() + need as u64 > ceiling.saturating_add(ceiling / ALLOWANCE_PART)
     }
 
     /// Returns the part of the limit that exempt keys leave.
@@ -174,6 +191,7 @@ impl Budget {
             // Otherwise the surplus would stay until a write needs room.
             self.end_grace();
         }
+        self.update_ceiling();
     }
 
     pub(crate) fn held_limit(&self) -> u64 {

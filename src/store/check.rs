@@ -58,9 +58,12 @@ impl Shard {
             listed[usize::from(entries.list(handle))] += 1;
             exempt += if entries.is_exempt(handle) { entries.charge(handle) } else { 0 };
             positions[usize::from(meta.tag())].push(self.index.position(entries.hash(handle)));
-            if let Some((db, key)) = name(handle).filter(|_| self.has_current_marks()) {
-                let is_covered = self.exemptions().is_some_and(|rules| rules.covers(db, &key));
-                assert_eq!(entries.is_exempt(handle), is_covered, "marks of exempt keys");
+            if name(handle).is_some() && self.has_current_marks() {
+                assert_eq!(
+                    entries.is_exempt(handle),
+                    self.is_covered(handle),
+                    "marks of exempt keys"
+                );
             }
             let found = self.index.find(entries.hash(handle), |other| other == handle);
             assert_eq!(found, Some(handle), "an entry is found by its hash");

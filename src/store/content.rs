@@ -23,7 +23,6 @@ pub(super) enum Input<'a> {
         value: Str<'a>,
         /// Bytes allocated beyond its length.
         slack: usize,
-        /// Kept for short strings only; long ones have a single form.
         form: Form,
     },
     /// Bytes behind a type byte. They fit into a cell, unless they are compressed or those of an extension.
@@ -123,12 +122,20 @@ impl TypeByte {
         self.0 & 0xf
     }
 
+    /// Returns whether the value, compressed or not, is a string and no counter.
+    #[inline]
+    pub(super) fn is_plain_string(self) -> bool {
+        self.compressed(false).0 >> 4 == 0 && !self.form().is_counter()
+    }
+
     /// Returns the form of a string.
     pub(super) fn form(self) -> Form {
         match self.compressed(false).0 {
             1 => Form::Raw,
             2 => Form::Embedded,
             3 => Form::Single,
+            4 => Form::Counted,
+            5 => Form::Separate,
             _ => Form::Natural,
         }
     }

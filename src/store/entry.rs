@@ -222,11 +222,36 @@ impl Entries {
         Ok(Str::Slice(&cell[meta.value_at()..meta.len()]))
     }
 
-    /// Returns the form of the value, if it is a string.
-    pub(super) fn form(&self, handle: u32) -> Form {
+    /// Returns the type byte of the value, or the one that it would have in a cell; `None` for an object outside the cells.
+    #[inline]
+    fn type_byte(&self, handle: u32) -> Option<TypeByte> {
         let cell = self.arena.cell(handle);
         let meta = Meta::of(cell);
-        if meta.is_typed() { TypeByte(cell[meta.value_at()]).form() } else { Form::Natural }
+        if meta.is_large() {
+            return self.large.get(self.number(handle)).type_byte();
+        }
+        Some(if meta.is_typed() {
+            TypeByte(cell[meta.value_at()])
+        } else {
+            TypeByte::of_string(Form::Natural)
+        })
+    }
+
+    /// Returns the form of the value, if it is a string.
+    pub(super) fn form(&self, handle: u32) -> Form {
+        self.type_byte(handle).map_or(Form::Natural, TypeByte::form)
+    }
+
+    /// Returns whether the value is a string and no counter.
+    pub(super) fn is_plain_string(&self, handle: u32) -> bool {
+        self.type_byte(handle).is_some_and(TypeByte::is_plain_string)
+    }
+
+    /// Returns whether an entry neither expires nor is a plain string. See `store/exemptions.rs`.
+    #[inline]
+    pub(super) fn is_lasting(&self, handle: u32) -> bool {
+        let meta = self.meta(handle);
+        meta.may_be_collection() && !meta.expires() && !self.is_plain_string(handle)
     }
 
     /// Returns the length of the value in its cell, in bytes.
@@ -405,12 +430,16 @@ impl Entries {
     }
 
     /// Overwrites the value of an entry, if the cell has the right size for it, the expiry time stays, and
-    /// no value is compressed or outside the cells, before and after. Then nothing else changes. Returns whether it has.
+    /// no value is compressed or outside the cells, before and after. Both values must be plain strings, or neither, since
+    /// the entry keeps its mark as exempt. Then nothing else changes. Returns whether it has.
     #[inline(always)]
     pub(super) fn overwrite(&mut self, handle: u32, content: &Content<'_>) -> bool {
         let (what, value) = match &content.value {
             Input::Str { value, form: Form::Natural, .. } => (None, &**value),
-            Input::Packed { what, bytes } => (Some(what.0), *bytes),
+            Input::Str { value, form, .. } if form.is_counter() => {
+                (Some(TypeByte::of_string(*form).0), &**value)
+            }
+            Input::Packed { what, bytes } if !what.is_plain_string() => (Some(what.0), *bytes),
             _ => return false,
         };
         if self.compressed.is_in_use()
@@ -423,6 +452,8 @@ impl Entries {
         let is_alike = old.is_plain() && new.is_plain()
             || is_in_cell && self.expires_at(handle) == content.expires_at;
         let fits = old.len() == new.len() || cell_size(new.len()) == self.arena.size(handle);
+        let is_alike = is_alike
+            && if what.is_some() { !self.is_plain_string(handle) } else { !old.is_typed() };
         if is_alike && fits {
             let cell = self.arena.cell_mut(handle);
             cell[META..STAMP].copy_from_slice(&new.in_list(old.list()).0.to_le_bytes());
@@ -437,7 +468,9 @@ impl Entries {
     fn write(&mut self, handle: u32, meta: Meta, content: Content<'_>) {
         let number = meta.is_large().then(|| {
             let number = match content.value {
-                Input::Str { value, slack, .. } => self.large.insert(Large::new(value, slack)),
+                Input::Str { value, slack, form } => {
+                    self.large.insert(Large::new(value, slack, form))
+                }
                 Input::Packed { what, bytes } => self.large.insert(Large::of_packed(what, bytes)),
                 Input::Placed(number) => number,
             };

@@ -100,7 +100,7 @@ pub(super) struct Eviction {
 impl Eviction {
     pub(super) fn new(policy: Policy) -> Self {
         Eviction {
-            policy,
+            policy: policy.order(),
             order: Order::default(),
             ghosts: Ghosts::default(),
             anchors: None,
@@ -125,6 +125,7 @@ impl Eviction {
     /// Starts a change of policy, which [`Eviction::proceed`] completes. Returns false if it has to wait for an earlier
     /// change. `needs_lists` says that there are exempt keys, or a disk tier.
     pub(super) fn follow(&mut self, policy: Policy, needs_lists: bool) -> bool {
+        let policy = policy.order();
         let orders_volatile = policy.orders_volatile() || policy.is_volatile() && needs_lists;
         if policy == self.policy && orders_volatile == self.orders_volatile {
             return true;
@@ -340,6 +341,7 @@ impl Eviction {
             | Policy::AllkeysLrm
             | Policy::VolatileLru
             | Policy::VolatileLrm
+            | Policy::VolatileStringsLru
             | Policy::NoEviction => self.oldest(entries),
             Policy::AllkeysS3fifo => self.quickly_demoted(entries),
             Policy::VolatileTtl => {

@@ -1,18 +1,26 @@
 //! Keys that are never evicted.
 //!
-//! `noevict-prefixes` and `noevict-databases` name *exempt* keys, such as jobs and sessions beside a cache. An exempt key is
-//! in no eviction order, and has a mark in place of its links, by which the policies that sample keys skip it. A key gets
-//! its mark when it is inserted. After a change of the rules or a SWAPDB, each shard reviews its keys in small steps
-//! (`shard/exempt.rs`). The rules themselves are checked before each eviction, so a key is safe before its review.
+//! Three rules make keys *exempt*. `noevict-prefixes` and `noevict-databases` name them. The policy `volatile-strings-lru`
+//! exempts the *lasting* keys: those without a TTL, except plain strings. They are queues, jobs, tag sets and counters, which
+//! no application can compute again.
+//!
+//! An exempt key is in no eviction order, and has a mark in place of its links, by which the policies that sample keys skip
+//! it. A key gets or loses its mark when it is written. After a change of the rules or a SWAPDB, each shard reviews its keys
+//! in small steps (`shard/exempt.rs`). The rules themselves are checked before each eviction, so a key is safe before its
+//! review.
 //!
 //! Exempt keys may take seven eighths of the memory limit, their *ceiling*. Beyond that, clients' writes that grow them are
 //! refused, so the cache always has room. Keys that come from a file or another node may exceed the ceiling, since refusing
-//! them would lose them.
+//! them would lose them. Small lasting keys have an *allowance* above the ceiling, since many of them get their TTL only from
+//! the next command, as in `INCR; EXPIRE`.
 
-use super::{DATABASES_MAX, DbSet};
+use super::{DATABASES_MAX, DbSet, Policy};
 
 const PREFIXES_MAX: usize = 64;
 const PREFIX_BYTES_MAX: usize = 128;
+/// The allowance, as a fraction of the ceiling, and the size up to which a key may use it.
+pub(super) const ALLOWANCE_PART: u64 = 16;
+pub(super) const SMALL_BYTES_MAX: usize = 4 << 10;
 
 /// The rules that name exempt keys.
 #[derive(Debug, PartialEq)]
@@ -21,19 +29,21 @@ pub(crate) struct Exemptions {
     /// Whether a prefix begins with a byte. Most other keys need no search.
     initials: [bool; 256],
     databases: DbSet,
+    keeps_lasting: bool,
 }
 
 impl Exemptions {
-    /// Reads the normalized values of the two parameters. Returns `None` if both are empty.
-    pub(crate) fn new(prefixes: &str, databases: &str) -> Option<Self> {
+    /// Reads the normalized values of the two parameters. Returns `None` if no key can be exempt.
+    pub(crate) fn new(prefixes: &str, databases: &str, policy: Policy) -> Option<Self> {
         let prefixes: Vec<Box<[u8]>> =
             prefixes.split_whitespace().map(|prefix| prefix.as_bytes().into()).collect();
         let mut initials = [false; 256];
         prefixes.iter().for_each(|prefix| initials[usize::from(prefix[0])] = true);
         let databases =
             databases.split_whitespace().filter_map(database).fold(0, |set, db| set | 1 << db);
-        let is_empty = prefixes.is_empty() && databases == 0;
-        (!is_empty).then_some(Exemptions { prefixes, initials, databases })
+        let keeps_lasting = policy == Policy::VolatileStringsLru;
+        let is_empty = prefixes.is_empty() && databases == 0 && !keeps_lasting;
+        (!is_empty).then_some(Exemptions { prefixes, initials, databases, keeps_lasting })
     }
 
     /// Checks a value of `noevict-prefixes`, and returns it as CONFIG GET shows it. A mistake must not pass for a rule: that
@@ -78,9 +88,27 @@ impl Exemptions {
         self.databases >> (usize::from(db) % DATABASES_MAX) & 1 == 1
     }
 
-    /// Returns whether a key is exempt.
+    /// Returns whether there are rules for prefixes or databases.
     #[inline]
-    pub(crate) fn covers(&self, db: u8, key: &[u8]) -> bool {
+    pub(crate) fn has_names(&self) -> bool {
+        self.databases != 0 || !self.prefixes.is_empty()
+    }
+
+    /// Returns whether lasting keys are exempt.
+    #[inline]
+    pub(crate) fn keeps_lasting(&self) -> bool {
+        self.keeps_lasting
+    }
+
+    /// Returns whether a key is exempt, by its name or because it `is_lasting`.
+    #[inline]
+    pub(crate) fn covers(&self, db: u8, key: &[u8], is_lasting: bool) -> bool {
+        is_lasting && self.keeps_lasting || self.names(db, key)
+    }
+
+    /// Returns whether a key is exempt whatever its value and its TTL are.
+    #[inline]
+    pub(crate) fn names(&self, db: u8, key: &[u8]) -> bool {
         self.has_database(db)
             || key.first().is_some_and(|&initial| {
                 self.initials[usize::from(initial)]

@@ -20,6 +20,7 @@ mod totals;
 mod undo;
 mod walk;
 
+pub(crate) use exempt::{Bound, Leaves};
 pub use locks::LockSet;
 pub(crate) use patch::Patch;
 pub use scan::SlotCursor;
@@ -460,7 +461,12 @@ impl<'a> Keyspace<'a> {
             shard.reclaim_runs(now, budget);
         }
         let mut found = shard.find(hash, db, key, now, budget);
-        if expiry == Expiry::Never && !store.tier.may_evict(false) {
+        // A value must not stay on disk if its key can no longer be evicted.
+        let is_protected = |handle| {
+            !store.tier.may_evict(false)
+                || shard.is_covered_as(handle, !shard.entries.is_plain_string(handle))
+        };
+        if expiry == Expiry::Never && found.is_some_and(is_protected) {
             found = found.and_then(|handle| shard.fetch(handle, Fetch::Keep, now, budget));
         }
         let Some(handle) = found else { return Ok(false) };

@@ -5,7 +5,7 @@ use super::object::AnyObject;
 use super::reaper::Free;
 use super::reclaim::give_back;
 use super::slots::Slots;
-use super::value::{Str, ValueRef};
+use super::value::{Form, Str, ValueRef};
 pub(crate) use crate::collections::pack::allocated;
 use crate::collections::{Cursor, Relocate};
 use bytes::Bytes;
@@ -36,6 +36,7 @@ enum Body {
         value: Bytes,
         /// Bytes allocated beyond the length of the value, after a change in place.
         slack: usize,
+        form: Form,
     },
     Object(Box<AnyObject>),
     /// What a cell would have.
@@ -44,27 +45,26 @@ enum Body {
 
 impl Default for Body {
     fn default() -> Self {
-        Body::Str { value: Bytes::new(), slack: 0 }
+        Body::Str { value: Bytes::new(), slack: 0, form: Form::Natural }
     }
 }
 
 impl Large {
-    pub(super) fn new(value: Str<'_>, slack: usize) -> Self {
-        Large { key: Bytes::new(), body: Body::Str { value: value.to_bytes(), slack } }
+    pub(super) fn new(value: Str<'_>, slack: usize, form: Form) -> Self {
+        Large { key: Bytes::new(), body: Body::Str { value: value.to_bytes(), slack, form } }
     }
 
     pub(super) fn of_object(object: AnyObject) -> Self {
         Large { key: Bytes::new(), body: Body::Object(Box::new(object)) }
     }
 
-    /// Returns a compressed value, or a packed extension that is too long for its cell.
+    /// Returns a compressed value, or a string or packed extension that is too long for its cell.
     pub(super) fn of_packed(what: TypeByte, bytes: &[u8]) -> Self {
-        if !what.is_compressed()
-            && let ValueRef::Extension(extension) = what.value(bytes)
-        {
-            return Large::of_object(extension.into());
+        match (!what.is_compressed()).then(|| what.value(bytes)) {
+            Some(ValueRef::Extension(extension)) => Large::of_object(extension.into()),
+            Some(ValueRef::Str(string)) => Large::new(string, 0, what.form()),
+            _ => Large { key: Bytes::new(), body: Body::Compressed(what, bytes.into()) },
         }
-        Large { key: Bytes::new(), body: Body::Compressed(what, bytes.into()) }
     }
 
     pub(super) fn compressed(&self) -> Option<(TypeByte, &[u8])> {
@@ -83,6 +83,15 @@ impl Large {
         }
     }
 
+    /// Returns the byte that a cell would have in front of the value; `None` for a collection or an extension.
+    pub(super) fn type_byte(&self) -> Option<TypeByte> {
+        match self.body {
+            Body::Str { form, .. } => Some(TypeByte::of_string(form)),
+            Body::Compressed(what, _) => Some(what),
+            Body::Object(_) => None,
+        }
+    }
+
     pub(super) fn slack(&self) -> usize {
         match self.body {
             Body::Str { slack, .. } => slack,
@@ -94,7 +103,7 @@ impl Large {
     pub(super) fn charge(&self) -> usize {
         let key = if self.key.is_empty() { 0 } else { allocated(self.key.len()) + COUNT_BYTES };
         key + match &self.body {
-            Body::Str { value, slack } => string_charge(value.len() + slack),
+            Body::Str { value, slack, .. } => string_charge(value.len() + slack),
             Body::Compressed(_, bytes) => allocated(bytes.len()),
             Body::Object(object) => allocated(size_of::<AnyObject>()) + object.heap_bytes(),
         }
@@ -271,7 +280,7 @@ impl Slab {
 impl Relocate for Large {
     fn relocate(&mut self, cursor: &mut Cursor) {
         match &mut self.body {
-            Body::Str { value, slack } => {
+            Body::Str { value, slack, .. } => {
                 if cursor.moves(value.len() + *slack) && value.is_unique() {
                     let mut moved = Vec::with_capacity(value.len() + *slack);
                     moved.extend_from_slice(value);
@@ -313,7 +322,7 @@ mod tests {
     #[test]
     fn numbers_are_used_again() {
         let mut slab = Slab::default();
-        let large = |byte: u8| Large::new(Str::Slice(&[byte; 5000]), 0);
+        let large = |byte: u8| Large::new(Str::Slice(&[byte; 5000]), 0, Form::Natural);
         let numbers: Vec<u32> = (0..BLOCK as u8).map(|byte| slab.insert(large(byte))).collect();
         assert!(numbers.iter().all(|&n| string(slab.get(n))[..] == [n as u8; 5000]));
         assert_eq!(string(&slab.remove(numbers[7]))[0], 7);
@@ -327,7 +336,7 @@ mod tests {
     fn a_long_string_is_freed_in_slices() {
         const SIZE: usize = 9 * SLICE_BYTES;
         let string = || Bytes::from(vec![7; SIZE]);
-        let mut large = Large::new(Str::Shared(&string()), 0);
+        let mut large = Large::new(Str::Shared(&string()), 0, Form::Natural);
         let mut lengths = vec![SIZE];
         while large.free_slice() {
             lengths.push(large.value().string().unwrap().len());
@@ -337,14 +346,14 @@ mod tests {
 
         // A reply may still refer to it.
         let reply = string();
-        assert!(!Large::new(Str::Shared(&reply), 0).free_slice());
+        assert!(!Large::new(Str::Shared(&reply), 0, Form::Natural).free_slice());
         assert_eq!(reply, string());
     }
 
     #[test]
     fn memory_is_given_back_with_the_values() {
         let (mut slab, value) = (Slab::default(), Bytes::from(vec![0; 5000]));
-        let large = || Large::new(Str::Shared(&value), 0);
+        let large = || Large::new(Str::Shared(&value), 0, Form::Natural);
         let numbers: Vec<u32> = (0..10_000).map(|_| slab.insert(large())).collect();
         let (block, full) = (allocated(BLOCK * size_of::<Large>()), slab.bytes());
         assert_eq!(full, 10_000 * large().charge() + 10_000usize.div_ceil(BLOCK) * block);

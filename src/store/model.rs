@@ -113,6 +113,7 @@ impl Model {
         let exact = matches!(
             policy,
             Policy::AllkeysLru
+                | Policy::VolatileStringsLru
                 | Policy::AllkeysLrm
                 | Policy::VolatileLru
                 | Policy::VolatileLrm

@@ -327,7 +327,7 @@ impl Shard {
         let handle = self.entries.create(content, super::eviction::stamp::new(now));
         self.index.insert(hash, handle, &self.entries);
         self.tell_moments(Event::WasCreated, (hash, handle), budget);
-        if self.is_covered(content.tag, content.key) {
+        if self.is_covered(handle) {
             self.eviction.set_exempt(&mut self.entries, handle, true);
         } else {
             self.eviction.inserted(&mut self.entries, handle, hash);

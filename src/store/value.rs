@@ -110,27 +110,44 @@ impl<'a> Value<'a> {
     }
 }
 
-/// How Redis would store a string, where that does not follow from its bytes. OBJECT ENCODING shows it.
+/// How a string was last written. That decides how Redis would store it, which OBJECT ENCODING shows, and whether it is a
+/// counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Form {
-    /// As an integer if it is one, embedded in its object if it is short.
+    /// It was set. Redis stores it as an integer if it is one, and embeds it in its object if it is short.
     #[default]
     Natural,
-    /// As a separate string although it is short: it was changed in place.
+    /// It was changed in place, so Redis keeps it separate from its object.
     Raw,
-    /// Embedded although it is an integer: it was computed as a floating-point number.
+    /// An integer that was computed as a floating-point number, so Redis embeds it.
     Embedded,
-    /// An integer in its own object, where Redis shares objects for such values: it was copied.
+    /// A small integer that was copied, so Redis does not share its object.
     Single,
+    /// It was incremented, or has arrived as a counter. Redis stores it like one that was set.
+    Counted,
+    /// It was set, but Redis keeps it separate from its object, as it does with the result of BITOP.
+    Separate,
 }
 
 impl Form {
     /// Longest string that Redis embeds; longer ones are always separate.
     pub const EMBEDDED_MAX: usize = 44;
 
-    /// Returns the form of a separate string, even a short one.
+    /// Returns the form of a separate string that is no counter.
     pub fn raw(len: usize) -> Self {
-        if len <= Self::EMBEDDED_MAX { Form::Raw } else { Form::Natural }
+        if len <= Self::EMBEDDED_MAX { Form::Separate } else { Form::Natural }
+    }
+
+    /// Returns whether the string's last write has changed it in place. Its value then depends on all earlier writes, so
+    /// it is no copy of something else, as the strings of a cache are.
+    #[inline]
+    pub(crate) fn is_counter(self) -> bool {
+        matches!(self, Form::Raw | Form::Embedded | Form::Counted)
+    }
+
+    /// Returns the form of a string from the journal.
+    pub(crate) fn of_copy(is_counter: bool) -> Self {
+        if is_counter { Form::Counted } else { Form::Natural }
     }
 }
 

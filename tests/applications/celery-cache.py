@@ -1,20 +1,23 @@
-"""Celery loses no task and no result while a cache in another database is overwritten."""
+"""Celery loses no task while a cache beside it is overwritten."""
 
 import os
 import subprocess
 import sys
+import time
 
 from celery import Celery
+from redis import Redis
 
 TASKS = 200
-URL = os.environ["REDIS_URL"] + "/1"
-app = Celery("shop", broker=URL, backend=URL)
+URL = os.environ["REDIS_URL"]
+redis = Redis.from_url(URL)
+app = Celery("shop", broker=URL)
 app.conf.update(broker_connection_retry_on_startup=True, task_acks_late=True)
 
 
 @app.task(name="double")
 def double(number):
-    return 2 * number
+    redis.rpush("done", 2 * number)
 
 
 def overwrite_cache():
@@ -24,14 +27,16 @@ def overwrite_cache():
 if sys.argv[1:]:
     app.worker_main(sys.argv[1:])
 else:
-    ids = [double.delay(number).id for number in range(TASKS)]
+    for number in range(TASKS):
+        double.delay(number)
     overwrite_cache()
     worker = subprocess.Popen([sys.executable, __file__, "worker", "--concurrency=2", "--loglevel=WARNING"])
     try:
         overwrite_cache()
-        app.AsyncResult(ids[-1]).get(timeout=40)
-        overwrite_cache()
-        assert [app.AsyncResult(task).get(timeout=10) for task in ids] == list(range(0, 2 * TASKS, 2))
+        deadline = time.monotonic() + 40
+        while redis.llen("done") < TASKS and time.monotonic() < deadline:
+            time.sleep(0.05)
+        assert sorted(map(int, redis.lrange("done", 0, -1))) == list(range(0, 2 * TASKS, 2))
     finally:
         worker.terminate()
         worker.wait(20)

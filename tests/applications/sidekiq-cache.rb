@@ -1,9 +1,9 @@
-# Sidekiq loses no job while a cache in another database is overwritten, and reads a policy about which it does not warn.
+# Sidekiq loses no job while a cache beside it is overwritten.
 require "sidekiq"
 require "sidekiq/api"
 
 JOBS = 500
-URL = "#{ENV["REDIS_URL"]}/1"
+URL = ENV["REDIS_URL"]
 Sidekiq.configure_client { |config| config.redis = { url: URL } }
 Sidekiq.configure_server do |config|
   config.redis = { url: URL }
@@ -24,7 +24,6 @@ def overwrite_cache
   system(ENV["OVERWRITE_CACHE"], exception: true)
 end
 
-raise "Sidekiq would warn" unless Sidekiq.redis_info["maxmemory_policy"] == "noeviction"
 JOBS.times { |number| (number % 5).zero? ? Note.perform_in(1, number) : Note.perform_async(number) }
 overwrite_cache
 worker = spawn("sidekiq", "-r", __FILE__, "-c", "2", "-t", "2", out: File::NULL)

@@ -113,7 +113,7 @@ impl Home {
         authority.server.kill();
         let path = format!("{}/metadata.json", authority.data);
         let stored = std::fs::read_to_string(&path).unwrap();
-        let lowered = stored.replace("\"level\":4", "\"level\":1");
+        let lowered = stored.replace("\"level\":5", "\"level\":1");
         assert_ne!(lowered, stored, "new clusters have another feature level");
         std::fs::write(&path, lowered).unwrap();
         authority.restart();

@@ -276,7 +276,7 @@ fn replace_all(home: Home, program: &str, standbys: usize) -> Cluster {
         wait_in_sync(&cluster, standbys);
     }
     cluster_command(&["upgrade", &coordinators[0]]);
-    assert_eq!(cluster.authority().overview()["feature_level"], 4);
+    assert_eq!(cluster.authority().overview()["feature_level"], 5);
 
     drop(stop);
     for application in applications {

@@ -64,6 +64,8 @@ fn a_node_whose_clients_are_paused_receives_keys() {
 /// Starts `larder cluster leave` for the last node, and waits until the server at `addr` has accepted the request.
 fn leave(cluster: &Cluster, addr: &str) -> Child {
     let mut command = larder(&["cluster", "leave", &cluster.nodes[2].server.addr, addr]);
+    // A node cannot tell whether the others have room for its keys.
+    command.args((addr == cluster.nodes[2].server.addr).then_some("--force"));
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
     child

@@ -210,7 +210,7 @@ fn parked_slots_await_a_late_node_which_then_brings_no_old_value() {
 #[test]
 fn a_parked_cluster_starts_and_is_upgraded() {
     let mut cluster = start_at_level_1(2);
-    for level in [1, 4] {
+    for level in [1, 5] {
         stop(&mut cluster);
         restart(&mut cluster);
         check(&mut cluster.conn());

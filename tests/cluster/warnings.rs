@@ -62,7 +62,7 @@ fn nodes_with_different_policies() {
     let screens = Screens::start(2, &[]);
     let [one, other] = [0, 1].map(|at| &screens.nodes[at].server);
     assert_eq!(one.conn().cmd("CONFIG SET maxmemory-policy noeviction"), ok());
-    let text = format!("(allkeys-lru at {}; noeviction at {})", other.addr, one.addr);
+    let text = format!("(noeviction at {}; volatile-strings-lru at {})", one.addr, other.addr);
     for coordinator in screens.coordinators() {
         wait_warned(&coordinator.server, "mixed_policies", &text);
         wait_status(coordinator, None, 0, &text);

@@ -1,7 +1,7 @@
 //! Cases of CONFIG, on servers of their own.
 
 use super::scripts::eval;
-use super::{Cx, SYNTAX, Value, bulk, bulks, cases};
+use super::{Cx, Role, SYNTAX, Value, bulk, bulks, cases};
 use crate::util::Conn;
 
 cases!(run_private: get, get_globs, set, set_errors, resetstat, memory_units, system_limits, script_memory, longest_value);
@@ -16,7 +16,8 @@ fn get(cx: &mut Cx) {
     let reply = cx.get("config get DATABASES").pairs();
     cx.check(reply.len() == 1 && reply[0].1 == bulk("16"), "config get DATABASES", reply);
     cx.expect("CONFIG GET appendonly", pairs(&[("appendonly", "no")]));
-    cx.expect("CONFIG GET save", pairs(&[("save", "")]));
+    let rules = if cx.role == Role::Server { "3600 1 300 100 60 10000" } else { "" };
+    cx.expect("CONFIG GET save", pairs(&[("save", rules)]));
     // Parameters that tools read.
     let known = "maxmemory maxmemory-policy maxclients timeout io-threads replica-read-only \
         slowlog-log-slower-than slowlog-max-len latency-monitor-threshold notify-keyspace-events \

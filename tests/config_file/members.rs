@@ -37,14 +37,14 @@ fn logged(server: &Server, part: &str) -> String {
 }
 
 #[test]
-fn settings_of_the_cluster_win_over_the_file_of_a_member() {
+fn settings_of_the_cluster_win_over_the_file_of_a_running_member() {
     let (home, coordinator, node) = cluster();
     served(&coordinator, "CONFIG SET slowlog-max-len 7");
     let conn = &mut node.conn();
     wait_for("the setting", || get(conn, "slowlog-max-len") == "7");
     has(
         &home.reload(&node, &(home.read(FILE) + "slowlog-max-len 8\nlfu-log-factor 8")),
-        "changes: slowlog-max-len",
+        "need a restart: slowlog-max-len",
     );
     assert_eq!([get(conn, "slowlog-max-len"), get(conn, "lfu-log-factor")], ["7", "8"]);
 }
@@ -89,7 +89,7 @@ fn a_node_names_the_users_that_it_drops_and_stays_closed() {
     };
     served(&coordinator, "ACL SETUSER app on >secret");
     check(&node);
-    has(&home.reload(&node, &(text + "user more on\n")), "ACL SETUSER and ACL DELUSER");
+    has(&home.reload(&node, &(text + "user more on\n")), "need a restart: user");
 
     served(&coordinator, "ACL SETUSER default on nopass");
     served(&coordinator, "SET k v");

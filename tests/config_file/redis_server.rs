@@ -68,7 +68,7 @@ fn a_daemon_reads_standard_input_and_serves_when_the_command_returns() {
     assert_eq!(values, ["11", "200", "60", "yes"]);
     let second = start();
     assert_eq!(second.code, Some(1));
-    has(&second.err, &host);
+    has(&second.err, "another process uses it");
     conn.send("SHUTDOWN");
     wait_for("the stop", || daemon.pid().is_none());
 }
@@ -105,7 +105,7 @@ fn a_mistake_on_standard_input_has_its_line_and_a_dash_may_be_a_value() {
 #[test]
 fn without_snapshots_a_restart_loads_what_save_has_written() {
     for (text, file) in [
-        ("", "dump.rdb.snapshot"),
+        ("save \"\"", "dump.rdb.snapshot"),
         ("save \"\"\ndir data\ndbfilename own.rdb\nreplicas 1", "data/own.rdb.snapshot"),
     ] {
         let home = Home::new(text);

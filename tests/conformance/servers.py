@@ -115,6 +115,8 @@ class Server:
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
+        # The next server on this port would load the keys.
+        shutil.rmtree(self.log.parent / f"larder-{self.port}", ignore_errors=True)
 
     def __enter__(self):
         return self

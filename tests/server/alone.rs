@@ -40,7 +40,7 @@ fn its_statistics_its_status_and_its_log_name_no_members() {
     let status = site.run(&format!("cluster status {}", server.addr)).ok();
     assert!(["node", "leader", "voter"].iter().all(|word| !status.contains(word)), "{status}");
     assert!(server.terminate().success());
-    let refusal = site.alone("").conn().cmd("CONFIG SET maxdisk 1gb").text();
+    let refusal = site.alone(r#"--save """#).conn().cmd("CONFIG SET maxdisk 1gb").text();
     assert!(refusal.ends_with("without --dir or --disk-dir"), "{refusal}");
     let said = stats + &server.stderr();
     assert!(said.contains("the append-only file has all keys"), "{said}");
@@ -121,7 +121,6 @@ fn a_refused_flag_has_the_remedy_of_its_directive() {
     let unknown = site.run("server --apendonly yes");
     assert!(unknown.code == Some(2) && unknown.err.contains("--appendonly"), "{}", unknown.err);
     assert!(site.run("server --join @1,@2").err.contains("larder cluster keygen"));
-    assert!(site.run("server --join @1,@2 --cluster-key-file key").err.contains("needs --dir"));
 }
 
 #[test]
@@ -204,7 +203,7 @@ fn the_files_of_redis_are_taken_over_once() {
         assert_eq!(conn.cmd("FLUSHALL"), ok());
         stop(server);
         assert_eq!(site.alone(&flags).conn().cmd("EXISTS key:1").int(), 0);
-        assert_eq!(fs::read(site.path("dump.rdb")).unwrap(), dump);
+        assert!(fs::read(site.path("dump.rdb.redis")).unwrap() == dump);
     }
 }
 

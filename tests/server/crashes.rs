@@ -164,6 +164,26 @@ fn three_servers_do_not_bring_flushed_keys_back() {
     flush_and_crash(3, "--replicas 1", &["FLUSHALL"]);
 }
 
+#[test]
+fn shutdown_returns_when_the_keys_are_saved_or_says_that_they_are_not() {
+    let site = with_slow_disks();
+    let mut servers = start(&site, 1, "");
+    store(&mut servers[0].conn(), 100);
+    let obstacle = site.path("1/node-1/final.snapshot.tmp");
+    fs::create_dir(&obstacle).unwrap();
+    assert_eq!(
+        servers[0].conn().cmd("SHUTDOWN").text(),
+        "ERR Errors trying to SHUTDOWN. Check logs."
+    );
+    fs::remove_dir(obstacle).unwrap();
+    fs::write(site.path("slow"), "").unwrap();
+    let mut conn = servers[0].conn();
+    conn.send("SHUTDOWN");
+    assert_eq!(conn.try_read(EVENTUALLY), None);
+    assert!(site.path("1/dump.rdb.snapshot").exists());
+    assert!(servers[0].wait_exit().success());
+}
+
 /// Makes the saves of the first server's first node fail, until the returned directory is removed.
 fn obstruct_saves(site: &Site) -> PathBuf {
     let path = site.path("1/node-1/latest.snapshot.tmp");

@@ -7,7 +7,7 @@ use crate::util::{free_addr, http};
 const RULES: &str = "--noevict-prefixes job: --noevict-prefixes session: --noevict-databases 1";
 const VALUE_BYTES: usize = 2000;
 
-fn is_oom(reply: &Value) -> bool {
+pub(super) fn is_oom(reply: &Value) -> bool {
     matches!(reply, Value::Error(_)) && reply.text().contains("OOM command not allowed")
 }
 
@@ -30,7 +30,7 @@ fn write(conn: &mut Conn, prefix: &str, numbers: std::ops::Range<usize>) -> usiz
 
 /// Writes so many megabytes to the cache, none of which may be refused.
 #[track_caller]
-fn overwrite(conn: &mut Conn, megabytes: usize) {
+pub(super) fn overwrite(conn: &mut Conn, megabytes: usize) {
     let count = (megabytes << 20) / VALUE_BYTES;
     assert_eq!(write(conn, &format!("cache:{}:", fastrand::u32(..)), 0..count), count);
 }
@@ -58,8 +58,8 @@ fn they_stay_under_every_policy() {
     let (conn, jobs) = (&mut server.conn(), &mut server.conn());
     run(jobs, "SELECT 1");
     assert_eq!(setting(conn, "noevict-prefixes"), "job: session:");
-    assert_eq!([policy(conn), policy(jobs)], ["allkeys-lru", "noeviction"]);
-    assert!(jobs.cmd("INFO").text().contains("\ncache_policy:allkeys-lru"));
+    assert_eq!([policy(conn), policy(jobs)], ["volatile-strings-lru", "noeviction"]);
+    assert!(jobs.cmd("INFO").text().contains("\ncache_policy:volatile-strings-lru"));
     assert_eq!([write(conn, "job:", 0..200), write(jobs, "any", 0..200)], [200, 200]);
     for name in larder::store::Policy::NAMES.iter().filter(|name| **name != "noeviction") {
         run(conn, &format!("CONFIG SET maxmemory-policy {name}"));
@@ -257,7 +257,7 @@ fn evict_queue(conn: &mut Conn, worker: &mut Conn, queue: &str) {
 #[test]
 fn an_evicted_queue_is_reported_with_its_rule() {
     let site = Site::new();
-    let server = site.alone("--maxmemory 2mb");
+    let server = site.alone("--maxmemory 2mb --maxmemory-policy allkeys-lru");
     let conn = &mut server.conn();
     run(conn, "RPUSH feed:1 nobody waits here");
     overwrite(conn, 3);
@@ -295,7 +295,7 @@ fn three_servers_keep_them_through_a_failover_a_leave_and_a_join() {
     let (conn, jobs) = (&mut first.conn(), &mut first.conn());
     run(jobs, "SELECT 1");
     wait_for("the second rule", || policy(jobs) == "noeviction");
-    assert_eq!(policy(conn), "allkeys-lru");
+    assert_eq!(policy(conn), "volatile-strings-lru");
     assert_eq!([write(conn, "job:", 0..3000), write(jobs, "any", 0..3000)], [3000, 3000]);
     let mut assert_all_kept = |count: usize| {
         overwrite(conn, 10);
@@ -389,14 +389,16 @@ fn a_lower_limit_evicts_no_keys_that_a_swap_in_the_log_exempts() {
 fn three_servers_keep_a_rule_that_the_flag_of_one_lacks() {
     let site = Site::new();
     let [first, _second, third] = site.three(&format!("--maxmemory 4mb {RULES}"));
-    stop(third);
-    let _third = site.machine(3, "--maxmemory 4mb --noevict-prefixes late:").ready();
-    site.wait_even(&[1, 2, 3]);
+    let _fourth = site.machine(4, "--maxmemory 4mb --noevict-prefixes late:").ready();
+    site.wait_even(&[1, 2, 3, 4]);
     let conn = &mut first.conn();
     wait_for("the sum", || setting(conn, "noevict-prefixes") == "job: late: session:");
     assert_eq!(write(conn, "session:", 0..300), 300);
     overwrite(conn, 20);
     assert_kept(conn, "session:", 300);
+    stop(third);
+    let _third = site.machine(3, "--maxmemory 4mb --noevict-prefixes job:").ready();
+    wait_for("the removal", || setting(conn, "noevict-prefixes") == "job: late:");
     run(conn, "CONFIG SET noevict-prefixes job:");
     wait_for("the shorter rule", || setting(conn, "noevict-prefixes") == "job:");
 }

@@ -182,10 +182,7 @@ fn a_backup_job_copies_the_file_that_config_get_names_and_puts_it_back() {
         save(&server, 1000);
         let backup = fs::read(named(&server)).unwrap();
         assert_eq!(server.conn().cmd("DEL k key:1").int(), 2);
-        site.wait_status(1, |status| status["warnings"][0]["kind"] == "outdated_dump");
-        assert_eq!(fs::read(site.path("dump.rdb")).unwrap(), DUMP);
-        fs::remove_file(site.path("dump.rdb")).unwrap();
-        site.wait_status(1, |status| !has_warnings(status));
+        assert_eq!(fs::read(site.path("dump.rdb.redis")).unwrap(), DUMP);
         stop(server);
         fs::create_dir(site.path("new")).unwrap();
         fs::write(site.path("new/dump.rdb.snapshot"), &backup).unwrap();
@@ -257,7 +254,7 @@ fn the_slots_of_a_cluster_wait_if_their_only_copy_is_damaged() {
     let start = |number: usize| {
         let own = format!("--bind @{number} --port {PORT} --dir {number}");
         site.launch(
-            &format!("server {own} --join @1,@2,@3 --cluster-key-file key {LOG}"),
+            &format!("server {own} --join @1,@2,@3 --cluster-key-file key --replicas 0 {LOG}"),
             site.addr(number),
         )
     };

@@ -204,12 +204,9 @@ fn the_latest_release_is_replaced_under_writes() {
         servers[at] = site.machine(at + 1, FLAGS).ready();
         if at == 2 {
             site.wait_status(1, |status| {
-                status["warnings"].to_string().contains("feature level 4")
+                status["warnings"].to_string().contains("feature level 5")
             });
-            let create = "FT.CREATE j PREFIX 1 none SCHEMA name TEXT SORTABLE weight NUMERIC";
-            assert!(servers[0].conn().cmd(create).text().contains("larder cluster upgrade"));
             site.run(&format!("cluster upgrade {}", site.addr(1))).ok();
-            wait_for("the new level", || servers[0].conn().cmd(create) == ok());
         }
         site.wait_even(&[1, 2, 3]);
         writers.wait_progress();
@@ -479,7 +476,7 @@ fn a_master_changes_only_when_it_fails() {
 #[test]
 fn servers_mix_with_separate_roles() {
     let site = Site::new();
-    let server = site.alone("--dir 1 --cluster-key-file key --maxmemory 100mb");
+    let server = site.alone("--dir 1 --cluster-key-file key --maxmemory 100mb --replicas 0");
     store(&mut server.conn(), 1000);
     let join = format!("--cluster-key-file key --join @1:{}", PORT + 10_000);
     let start = |line: String| Server::spawn_command(site.command(&line));

@@ -85,7 +85,7 @@ fn a_user_who_may_delete_only_some_keys_deletes_none() {
 
 #[test]
 fn a_config_set_that_the_cluster_refuses_sets_no_parameter() {
-    let server = Server::lone(&["--requirepass", "old"]);
+    let server = Server::lone(&["--requirepass", "old", "--save", ""]);
     let conn = &mut server.conn();
     run(conn, "AUTH old");
     // This server has no directory for a log.

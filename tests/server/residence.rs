@@ -56,7 +56,14 @@ impl Shape {
 
 #[test]
 fn memory_settles_near_the_limit_when_one_shape_gives_way_to_another() {
-    let server = Server::lone(&["--maxmemory", &LIMIT_BYTES.to_string(), "--compression", "no"]);
+    let server = Server::lone(&[
+        "--maxmemory",
+        &LIMIT_BYTES.to_string(),
+        "--compression",
+        "no",
+        "--maxmemory-policy",
+        "allkeys-lru",
+    ]);
     let conn = &mut server.conn();
     let (idle, mut survivors) = (resident(&server), Vec::<String>::new());
     for (at, shape) in SHAPES.iter().enumerate() {

@@ -114,7 +114,9 @@ fn users_find_only_their_keys() {
 fn a_full_cache_levels_off_and_keeps_its_hits() {
     const LIMIT_BYTES: u64 = 8 << 20;
     let site = Site::new();
-    let server = site.alone(&format!("--maxmemory {LIMIT_BYTES} --compression no"));
+    let server = site.alone(&format!(
+        "--maxmemory {LIMIT_BYTES} --maxmemory-policy allkeys-lru --compression no"
+    ));
     let (conn, mut sizes) = (&mut server.conn(), Vec::new());
     let empty = info(conn, "used_memory");
     run(conn, CREATE);

@@ -11,6 +11,8 @@ use std::path::Path;
 
 const VALUE_BYTES: usize = 4096;
 const FLAGS: &str = "--maxmemory 4mb --maxdisk 200mb";
+/// The default policy keeps collections, documents and changed strings in memory.
+const ALL_KEYS: &str = "--maxmemory-policy allkeys-lru";
 const LIMIT: u64 = 4 << 20;
 /// Ten times the keys that fit into that memory.
 const KEYS: usize = 10_000;
@@ -118,7 +120,8 @@ fn a_server_holds_twenty_times_its_memory_and_says_so() {
 #[test]
 fn only_commands_that_need_a_value_read_it() {
     let site = Site::new();
-    let server = site.alone("--disk-dir other --maxdisk 64mb --disk-at-once yes");
+    let server =
+        site.alone(&format!("--disk-dir other --maxdisk 64mb --disk-at-once yes {ALL_KEYS}"));
     let conn = &mut server.conn();
     let without = [
         "EXISTS k0",
@@ -320,9 +323,9 @@ fn mistakes_are_explained() {
     let site = Site::new();
     let start = |flags: &str| site.run(&format!("server --bind @2 --port {PORT} {flags}"));
     fs::write(site.path("file"), "").unwrap();
-    let server = site.alone("--disk-dir taken --maxdisk 1gb");
+    let server = site.alone("--dir other --disk-dir taken --maxdisk 1gb");
     for (flags, advice) in [
-        ("--maxdisk 1gb", "--dir or --disk-dir"),
+        (r#"--maxdisk 1gb --save """#, "--dir or --disk-dir"),
         ("--dir d --maxdisk 100", "16mb"),
         ("--disk-dir file --maxdisk 1gb", "cannot keep cold values in"),
         ("--disk-dir taken --maxdisk 1gb", "its own --disk-dir"),
@@ -331,6 +334,6 @@ fn mistakes_are_explained() {
         assert!(refused.code != Some(0) && refused.err.contains(advice), "{flags}: {refused:?}");
     }
     drop(server);
-    let refused = site.alone("").conn().cmd("CONFIG SET maxdisk 1gb").text();
+    let refused = site.alone(r#"--save """#).conn().cmd("CONFIG SET maxdisk 1gb").text();
     assert!(refused.contains("without --dir or --disk-dir"), "{refused}");
 }

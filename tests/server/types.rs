@@ -183,7 +183,8 @@ fn a_full_cache_compresses_evicts_or_refuses() {
     const LIMIT_BYTES: usize = 8 << 20;
     let site = Site::new();
     for (of, bytes) in TYPES.iter().flat_map(|of| [(of, 1500), (of, 40_000)]) {
-        let server = site.alone(&format!("--maxmemory {LIMIT_BYTES}"));
+        let server =
+            site.alone(&format!("--maxmemory {LIMIT_BYTES} --maxmemory-policy allkeys-lru"));
         let (conn, mut numbers) = (&mut server.conn(), 0..);
         run(conn, &of.create("hot", bytes));
         let mut changes = 0;

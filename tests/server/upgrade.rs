@@ -2,7 +2,7 @@
 
 use super::failovers::Clients;
 use super::stops::fill;
-use super::types::{info, run};
+use super::types::run;
 use super::*;
 use crate::cluster::load::Stop;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 /// So many channels are almost certainly on all machines.
 const CHANNELS: u64 = 12;
 
-/// Publishes at one machine, and listens at another. Below feature level 4, a new primary may close the subscriber, which then
+/// Publishes at one machine, and listens at another. A subscriber whose connection ends
 /// subscribes again. While its connection lasts, it must get each message once and in order.
 fn converse(publisher: &str, subscriber: &str, heard: &AtomicU64, is_stopped: &AtomicBool) {
     let mut publisher = Conn::tcp(publisher);
@@ -40,31 +40,12 @@ fn names(conn: &mut Conn) -> BTreeSet<String> {
     conn.cmd("KEYS *").items().iter().map(Value::text).collect()
 }
 
-/// Checks the features that need the new level: each is refused with the remedy, or works.
-fn check_new_features(conn: &mut Conn, is_raised: bool) {
-    run(conn, "XADD jobs * f v");
-    conn.cmd("XGROUP CREATE jobs workers 0");
-    for line in [
-        "CONFIG SET noevict-prefixes jobs",
-        "CONFIG SET noevict-databases 5",
-        "XNACK jobs workers FAIL IDS 1 1-1",
-        "XREADGROUP GROUP workers one CLAIM 1 STREAMS jobs >",
-    ] {
-        match conn.cmd(line) {
-            Value::Error(text) => {
-                assert!(!is_raised && text.contains("larder cluster upgrade"), "{line}: {text}");
-            }
-            reply => assert!(is_raised, "{line}: {reply:?}"),
-        }
-    }
-    run(conn, "DEL jobs");
-}
-
 #[test]
 #[ignore = "needs the latest release: .ci/long upgrade"]
 fn the_latest_release_is_replaced_under_pipelines_transactions_and_subscribers() {
     const FLAGS: &str = "--maxmemory 10mb --appendonly yes";
-    const DISK: &str = "--maxdisk 100mb --disk-at-once yes";
+    const CHANGE: &str = "CONFIG SET maxmemory-policy volatile-strings-lru";
+    let policy = |conn: &mut Conn| setting(conn, "maxmemory-policy");
     let mut site = Site::new();
     let latest = std::env::var("LARDER_TEST_LATEST").expect("the path of that release");
     let this = std::mem::replace(&mut site.program, latest);
@@ -90,7 +71,7 @@ fn the_latest_release_is_replaced_under_pipelines_transactions_and_subscribers()
         hear_all();
         assert!(servers[number - 1].terminate().success(), "{}", servers[number - 1].stderr());
         hear_all();
-        servers[number - 1] = site.machine(number, &format!("{FLAGS} {DISK}")).ready();
+        servers[number - 1] = site.machine(number, FLAGS).ready();
         site.run(&format!("cluster rebalance {} --nodes 3", site.addr(number))).ok();
         hear_all();
         drop(stop);
@@ -102,19 +83,16 @@ fn the_latest_release_is_replaced_under_pipelines_transactions_and_subscribers()
         assert_eq!(kept.difference(&found).count(), 0, "after server {number}");
         found.difference(&kept).for_each(|name| drop(run(conn, &format!("DEL {name}"))));
         // Whichever release the leader has.
-        for setting in ["maxdisk 100mb", "noevict-prefixes jobs"] {
-            let refusal = conn.cmd(&format!("CONFIG SET {setting}")).text();
-            assert!(refusal.contains("larder cluster upgrade"), "{setting}: {refusal}");
+        assert!(conn.cmd(CHANGE).text().contains("larder cluster upgrade"));
+        for node in [0, 1] {
+            assert_eq!(policy(&mut site.node(number, node)), "allkeys-lru");
         }
-        assert_eq!(info(conn, "disk_values"), 0);
     }
 
     let conn = &mut servers[0].conn();
-    check_new_features(conn, false);
-    site.wait_status(1, |status| status["warnings"].to_string().contains("maxdisk has no effect"));
     site.run(&format!("cluster upgrade {}", site.addr(1))).ok();
     site.wait_even(&[1, 2, 3]);
-    check_new_features(conn, true);
-    wait_for("values on disk", || info(conn, "disk_values") > 0);
+    assert_eq!(policy(conn), "allkeys-lru");
+    run(conn, CHANGE);
     assert_eq!(names(conn), kept);
 }

@@ -97,7 +97,7 @@ fn config_set_turns_the_logs_of_a_cluster_on_and_off() {
     cluster.assert_small_keys(2000);
     wait_in_sync(&cluster, 1);
     wait_for("the standby's old log is superseded", || directories.iter().all(|it| kept(it) == 0));
-    set(&cluster, "appendonly no");
+    set(&cluster, "appendonly no recovery exact");
     wait_for("no log is left", || directories.iter().all(|it| !it.file(LOG).exists()));
     wait_for("the table knows", || matches!(cluster.conn().cmd("WAITAOF 1 0 1"), Value::Error(_)));
     assert_eq!(cluster.conn().cmd("DEL small:0").int(), 1);
@@ -264,7 +264,7 @@ fn a_log_that_was_loaded_in_part_is_never_superseded() {
 #[test]
 fn empty_starts_replace_no_file_and_name_the_command_that_loads_it() {
     let directory = Directory::new();
-    let start = || Server::up(&directory.flags(&["--nodes", "2"]));
+    let start = || Server::up(&directory.flags(&["--nodes", "2", "--recovery", "exact"]));
     for count in [3000, 100, 100, 100, 100] {
         let mut up = start();
         fill(&mut up.conn(), count);

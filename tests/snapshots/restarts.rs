@@ -45,11 +45,13 @@ fn recency_is_kept_and_time_goes_on() {
     wait_for("the key expires", || conn.cmd("DBSIZE").int() == 2);
 }
 
+const EXACT: &[&str] = &["--recovery", "exact"];
+
 #[test]
-fn an_overwritten_value_does_not_come_back() {
+fn with_exact_recovery_an_overwritten_value_does_not_come_back() {
     for way in ["KILL", "TERM", "SHUTDOWN NOSAVE"] {
         let directory = Directory::new();
-        let node = directory.node(&[]);
+        let node = directory.node(EXACT);
         node.conn().cmd("SET k old");
         stop(node);
         let saved = directory.read(FINAL);
@@ -62,7 +64,7 @@ fn an_overwritten_value_does_not_come_back() {
             node.signal(way)
         }
         node.wait_exit();
-        let node = directory.node(&[]);
+        let node = directory.node(EXACT);
         assert_eq!(node.conn().cmd("GET k"), Value::Null, "{way}");
         assert_eq!(node.conn().cmd("SAVE"), ok());
         assert!(stop(node).contains("unloaded.snapshot"));
@@ -126,14 +128,14 @@ fn load_stored(stored: &str) {
 #[test]
 fn an_empty_snapshot_does_not_replace_one_that_was_not_loaded() {
     let directory = Directory::new();
-    let mut node = directory.node(&[]);
+    let mut node = directory.node(EXACT);
     fill(&mut node.conn(), 100);
     assert_eq!(node.conn().cmd("SAVE"), ok());
     node.kill();
     let saved = directory.read(LATEST);
-    stop(directory.node(&[]));
-    directory.node(&[]).kill();
-    stop(directory.node(&[]));
+    stop(directory.node(EXACT));
+    directory.node(EXACT).kill();
+    stop(directory.node(EXACT));
     assert!(directory.read("unloaded.snapshot") == saved);
 }
 

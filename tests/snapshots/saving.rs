@@ -55,7 +55,7 @@ fn each_member_saves_its_own_slots_which_an_import_restores() {
     conn.cmd("SET one more");
     await_info(conn, "rdb_saves", "7");
     drop(up);
-    let up = Server::up(&directory.flags(&["--save", "1 1"]));
+    let up = Server::up(&directory.flags(&["--save", "1 1", "--recovery", "auto"]));
     let mut conn = up.conn();
     wait_for("the cluster serves, empty", || conn.cmd("DBSIZE") == Value::Int(0));
     let file = |number| format!("{}/node-{number}/unloaded.snapshot", directory.path);

@@ -2,7 +2,7 @@
 
 use super::{CLIENT, Site, await_log, check_has, large};
 use crate::tools::{interpreter, run};
-use crate::util::{Conn, Value, busy, free_addr, free_ports, ok, wait_for};
+use crate::util::{Conn, Server, Value, busy, free_addr, free_port, free_ports, ok, wait_for};
 use std::process::Command;
 
 /// Repeats a request while the cluster refuses it.
@@ -126,4 +126,25 @@ fn exports_are_encrypted_from_the_nodes_on() {
     site.ok(&format!("larder export {CLIENT} rediss://{} dump.rdb", up.addr));
     let redis = site.redis("server");
     assert_eq!(served(&mut site.conn(&redis.addr), &[b"GET", b"k"]), Value::Bulk(value));
+}
+
+#[test]
+fn tls_replication_encrypts_the_ports_of_nodes_beside_a_plain_port() {
+    let site = Site::new();
+    site.ok("larder cluster keygen key");
+    let [high, low] = free_port().to_be_bytes();
+    let host = format!("127.{high}.{low}.1");
+    let files = "--tls-cert-file server.crt --tls-key-file server.key --tls-ca-cert-file ca.crt";
+    let flags = format!(
+        "--bind {host} --port 7379 --tls-port 7380 --cluster-key-file key --tls-replication yes"
+    );
+    let (mut server, lines) =
+        Server::launch(&mut site.command(&format!("larder server {flags} {files}")));
+    server.wait_ready(&lines, &format!("{host}:7379"));
+    assert_eq!(server.conn().cmd("CONFIG GET tls-cluster").items()[1].text(), "yes");
+    for port in [18380, 19380] {
+        let mut plain = Conn::tcp(&format!("{host}:{port}"));
+        plain.send("PING");
+        assert!(!plain.drain_raw(std::time::Duration::from_secs(1)).0.starts_with(b"+PONG"));
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::redis;
 use crate::acl;
-use crate::cli::redis_server;
+use crate::cli::options::has_name_of_redis_server;
 use crate::cli::values::{boolean, of_param};
 use crate::cli::variables::{DIRECTIVE, distance};
 use crate::command;
@@ -140,7 +140,7 @@ impl Meaning {
                 has.to_string()
             }
             // Units and containers that run `larder` rely on the foreground, whatever their file says.
-            ("daemonize", Some(param), _) if redis_server::is_own_name() => {
+            ("daemonize", Some(param), _) if has_name_of_redis_server() => {
                 of_parameter(param, directive)?
             }
             (_, _, Some(arg)) if !param.is_some_and(Param::is_flag) => {

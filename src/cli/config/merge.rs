@@ -1,20 +1,20 @@
 //! Puts flags and variables over a file, and checks the directives that depend on each other.
 
+mod files;
+
 use super::directives::{Meaning, name_of};
 use super::redis;
-use crate::cli::options::{has_address_flags, of_process};
+use crate::cli::options::{has_address_flags, is_redis_server, of_process};
 use crate::cli::variables::DIRECTIVE;
 use crate::config::file::{COMMAND_LINE, Location};
 use crate::config::find;
-use crate::dump::aof::RedisFiles;
-use crate::persistence;
 use crate::process::{Options, file::Loaded, image};
 use anyhow::{Result, bail};
 use clap::builder::Resettable;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 struct Merger<'a> {
     role: &'a Command,
@@ -37,7 +37,8 @@ pub(super) fn merge(
     merger.add_image_defaults();
     merger.exclude()?;
     merger.check()?;
-    merger.choose_snapshots(&location.base);
+    merger.check_safeguards()?;
+    merger.choose_files(&location.base);
     merger.remark();
     let options = of_process(role.get_name(), &merger.matches()?);
     let content = merger.file.content;
@@ -187,88 +188,41 @@ impl Merger<'_> {
         Ok(())
     }
 
-    /// Derives `snapshot-dir` and `save` from `dir`, and the reverse.
-    fn choose_snapshots(&mut self, base: &Path) {
-        if self.role.get_name() == "coordinator" {
-            return;
+    /// Obeys or refuses the directives that make Redis safer only together with others.
+    fn check_safeguards(&mut self) -> Result<()> {
+        let content = &self.file.content;
+        if self.has("join") && content.value("replica-priority") == "0" {
+            let reason =
+                "any standby in sync may become a primary: remove the line, or write `replicas 0`";
+            self.refuse("replica-priority", reason)?;
         }
-        let named = self.get("dir").or(self.get("snapshot-dir"));
-        let dir = named.map_or(base.to_owned(), |dir| base.join(dir));
-        let dump: PathBuf = dir.join(self.get("dbfilename").unwrap_or("dump.rdb"));
-        let manual = RedisFiles::Manual(dump.with_added_extension("snapshot"));
-        let has_log = self.get("appendonly").is_some_and(|it| it.eq_ignore_ascii_case("yes"));
-        let name = self.get("appendfilename").unwrap_or("appendonly.aof");
-        let parts = dir.join(self.get("appenddirname").unwrap_or("appendonlydir"));
-        let logs = [parts.join(format!("{name}.manifest")), dir.join(name)];
-        let dump = RedisFiles::choose(dump, logs, has_log);
-        let wants_snapshots = match self.get("save").map(str::trim) {
-            _ if has_log => true,
-            // Redis loads what is there even without rules.
-            Some("") => self.has("dir") && (dump.path().is_file() || persistence::is_used(&dir)),
-            Some(_) => true,
-            None => self.has("dir"),
-        };
-        if wants_snapshots && self.get("snapshot-dir").is_none() {
-            if self.get("save").is_none() {
-                self.file.content.values.insert("save".to_owned(), redis::SAVE.to_owned());
-                self.file.content.has_default_save = true;
+        if content.value("oom-score-adj-values").starts_with('-')
+            && !["", "no"].contains(&content.value("oom-score-adj"))
+        {
+            let reason = "the server does not change its own score: remove the line, and set OOMScoreAdjust in its systemd unit";
+            self.refuse("oom-score-adj", reason)?;
+        }
+        // Keys cross between servers on the connections that `tls-cluster` encrypts.
+        let is_member = self.role.get_name() == "coordinator"
+            || self.has("cluster-key-file")
+            || self.has("join");
+        if is_member && content.value("tls-replication").eq_ignore_ascii_case("yes") {
+            if self.given.get("tls-cluster").is_some_and(|it| it.eq_ignore_ascii_case("no")) {
+                self.refuse(
+                    "tls-replication",
+                    "keys would cross in clear text with --tls-cluster no: remove one of them",
+                )?;
             }
-            let dir = dir.display().to_string();
-            self.file.content.remarks.extend((!self.is_brief).then(|| {
-                format!(
-                    "Snapshots go to {dir}, also at a stop; `snapshot-dir \"\"` turns them off."
-                )
-            }));
-            self.file.content.values.insert("snapshot-dir".to_owned(), dir);
+            self.file.content.values.insert("tls-cluster".to_owned(), "yes".to_owned());
         }
-        // Cold values go to `dir` even if no snapshots do.
-        if self.has("dir") && !self.has("snapshot-dir") && self.get("disk-dir").is_none() {
-            self.file.content.values.insert("disk-dir".to_owned(), dir.display().to_string());
-        }
-        let is_server = self.role.get_name() == "server";
-        if is_server {
-            self.complete_server(&dir);
-            self.file.content.named_snapshot = Some(manual.path().to_owned());
-        }
-        if (self.is_lone_node() || is_server && !self.has("join")) && self.has("snapshot-dir") {
-            // A server decides on its named snapshot when it checks its other files.
-            let is_manual = !is_server && manual.is_newer_than(&dump);
-            self.file.content.dump = Some(if is_manual { manual } else { dump });
-            return;
-        }
-        // One file cannot hold the keys of a server that others may join.
-        let is_member = ["join", "cluster-key-file", "data-dir"].iter().any(|name| self.has(name));
-        if is_server && !is_member && self.get("snapshot-dir").is_none() {
-            self.file.content.saves_manually = true;
-            self.file.content.dump = manual.path().is_file().then_some(manual);
-        }
-        if dump.path().is_file() && !persistence::is_used(&dir) {
-            let path = dump.path().display();
-            let by = if is_server && !self.has("join") { "`--dir .`" } else { "`larder import`" };
-            self.file.content.remarks.push(format!("{path} is not loaded: {by} does that."));
-        }
-    }
-
-    /// Gives `larder server` the defaults that follow from its directory.
-    fn complete_server(&mut self, dir: &Path) {
-        let is_member = self.has("join") || self.has("cluster-key-file");
-        let data_dir = is_member && self.has("dir") && !self.has("snapshot-dir");
-        let defaults = [
-            ("data-dir", data_dir.then(|| dir.join("member").display().to_string())),
-            // As in Redis, the rules are for a crash.
-            ("recovery", self.has("save").then(|| "latest".to_owned())),
-        ];
-        for (name, value) in defaults {
-            if let Some(value) = value.filter(|_| self.get(name).is_none()) {
-                self.file.content.values.insert(name.to_owned(), value);
-            }
-        }
+        Ok(())
     }
 
     fn remark(&mut self) {
         let is_default = |name: &str| {
             let is_set = self.get(name).is_some() || self.file.content.overridden.contains(name);
-            !is_set && self.role.get_arguments().any(|arg| arg.get_id() == name)
+            let is_as_in_redis = name == "maxmemory-policy" && is_redis_server();
+            !is_set && !is_as_in_redis && self.role.get_arguments().any(|arg| arg.get_id() == name)
         };
         let defaults = redis::DEFAULTS.iter().filter(|(name, _)| is_default(name));
         let mut defaults: Vec<_> = defaults.map(|(name, text)| format!("{name} {text}")).collect();

@@ -8,7 +8,7 @@ use super::source::Answer;
 pub(super) fn text(answer: &Answer, terminal: Terminal) -> String {
     let (all, used) = (&answer.report.exempt, answer.report.cache.used_bytes);
     let mut lines = Vec::new();
-    if all.has_rules() {
+    if all.has_rules() || all.keys > 0 {
         let percent = 100.0 * all.bytes as f64 / used.max(1) as f64;
         let mut text = format!(
             "{} keys are exempt from eviction. They take {}, or {percent:.0} % of the used memory.",

@@ -177,8 +177,8 @@ impl Warning {
     /// Warns of a dump of Redis in the directory of this server.
     pub(crate) fn of_redis_dump() -> Option<Self> {
         let text = format!(
-            "{} is a file of Redis that this server does not update, so a backup of it is outdated: move it away once \
-             its keys are loaded, and use `larder backup`, or at a lone server the file that CONFIG GET dbfilename names",
+            "a server of a cluster does not update {}, so a backup of that file is outdated: move it away once its keys \
+             are loaded, and use `larder backup`",
             crate::config::file::FILE.get()?.redis_dump.lock().as_ref()?.display()
         );
         Some(Warning::new(Self::OUTDATED_DUMP, text))

@@ -143,6 +143,9 @@ pub(crate) fn reconfigure_process(
 /// Refuses a `maxmemory` that is too low for the exempt keys of this node, or of this server's primaries. The leader checks
 /// the other nodes, but knows only what their last heartbeats have said.
 pub(super) fn check_room(server: &Server, changes: &[(&Param, &str)]) -> Result<(), Error> {
+    if !ExemptUse::outlasts(changes.iter().map(|(param, _)| param.name)) {
+        return Ok(());
+    }
     let primaries = server.own_primaries();
     for store in primaries.iter().flat_map(|node| &node.store).chain(&server.store) {
         let used = ExemptUse { bytes: store.budget.exempt(), limit: store.budget.limit() };

@@ -3,7 +3,7 @@
 
 use crate::cluster::{ClusterHandle, Epoch, Incomplete, Order, SLOTS, SlotSet, StringCopy};
 use crate::command::index::Index;
-use crate::command::options::{db, int, positive};
+use crate::command::options::{db, imported_form, int, positive};
 use crate::command::replay::{self, Failure, Scope};
 use crate::command::row::{Context, Walk};
 use crate::command::walk::at_once;
@@ -148,7 +148,7 @@ pub(crate) fn keys(
             continue;
         }
         if keyspace.make_room(name.len() + value.len()).is_ok()
-            && keyspace.put(name, value.into(), expiry).is_ok()
+            && keyspace.put_as(name, value.into(), expiry, imported_form(value)).is_ok()
         {
             keyspace.note_uses(name, Some(idle_s), frequency);
         } else {

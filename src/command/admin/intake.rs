@@ -1,13 +1,14 @@
 //! The commands of `larder import`: LARDER INTAKE, APPLY and PIECE.
 
 use super::larder::number;
+use crate::command::options::imported_form;
 use crate::command::row::Context;
 use crate::command::types::extensions::check_level;
 use crate::dump::{Assembly, Limits, OwnedValue, Unreadable};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Arriving, NO_INTAKE};
 use crate::stats::clock::{from_unix, stepped_ms};
-use crate::store::{Classes, Expiry, Policy};
+use crate::store::{Classes, Expiry, Leaves, Policy};
 use std::time::Duration;
 
 const LEASE_MAX: Duration = Duration::from_secs(600);
@@ -94,7 +95,11 @@ pub(crate) fn piece(
         value.assembly.add(&value.portion).map_err(refusal)?;
         value.portion.clear();
     }
-    cx.keyspace.make_room_for(key, key.len() + value.portion.len() + value.assembly.bytes())?;
+    cx.keyspace.make_room_for(
+        key,
+        Leaves::Cached,
+        key.len() + value.portion.len() + value.assembly.bytes(),
+    )?;
     match last {
         Some((expires_at, idle_s)) => {
             put(cx, key, value.assembly.finish().map_err(refusal)?, expires_at)?;
@@ -121,7 +126,7 @@ fn put(
     match value {
         OwnedValue::Str(string) => {
             let expiry = if expires_at == 0 { Expiry::Never } else { Expiry::At(expires_at) };
-            cx.keyspace.put(key, (&string).into(), expiry)?;
+            cx.keyspace.put_as(key, (&string).into(), expiry, imported_form(&string))?;
         }
         OwnedValue::Object(object) => cx.keyspace.put_any(key, object, expires_at)?,
     }

@@ -10,6 +10,7 @@ use crate::config::{Kind, Param, Setting, Trait, asks_for_log, find, parse_size}
 use crate::feature::{Feature, LEVEL};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
+use crate::store::Policy;
 
 pub(crate) const NOT_UPGRADED: &str = "ERR this cluster stores no users or settings yet: when all members run this \
                                        release, raise its feature level by `larder cluster upgrade`";
@@ -95,12 +96,16 @@ pub(crate) fn edit(
 
 /// Refuses settings that need a higher feature level. A leader of an earlier release would store them unchecked, and its
 /// nodes would ignore them.
-fn check_features(server: &Server, changes: &[(&Param, &str)]) -> Result<(), Error> {
+pub(crate) fn check_features(server: &Server, changes: &[(&Param, &str)]) -> Result<(), Error> {
     for &(param, value) in changes {
         if param.has(Trait::Exempts) && !value.is_empty() {
             server.check_feature(Feature::Exemptions, "exempt keys")?;
         } else if Setting::Maxdisk.is(param) && parse_size(value) != Some(0) {
             server.check_feature(Feature::DiskTier, "values on disk")?;
+        } else if Setting::MaxmemoryPolicy.is(param)
+            && value.eq_ignore_ascii_case(Policy::VolatileStringsLru.name())
+        {
+            server.check_feature(Feature::LastingKeys, "keys that are exempt by their type")?;
         }
     }
     Ok(())

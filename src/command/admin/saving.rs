@@ -12,7 +12,7 @@ const NO_DIRECTORY: Error = Error::new(
 
 /// Returns whether a node has a place for a snapshot.
 pub(crate) fn can_save(node: &NodeState) -> bool {
-    node.saves.directory().is_some() || manual_snapshot().is_some()
+    node.saves.has_place() || manual_snapshot().is_some()
 }
 
 /// If the node can save, the client waits in `server/saving.rs` instead.

@@ -7,6 +7,7 @@ use crate::command::row::Context;
 use crate::command::row::Walk;
 use crate::command::walk::{Flush, at_once};
 use crate::config::Setting;
+use crate::config::file::opens_directory_on_demand;
 use crate::extensions::MODULE_VERSION;
 use crate::inspect::doctor;
 use crate::inspect::info;
@@ -16,7 +17,8 @@ use crate::state::{AtStop, Exposure, NodeState, Role};
 use crate::stats::process;
 use crate::stats::unix_us;
 use crate::store::Access;
-use crate::store::Exemptions;
+use crate::store::{Exemptions, Policy};
+use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) fn dbsize(
     cx: &mut Context<'_, '_>,
@@ -80,7 +82,7 @@ fn has_exempt_database(cx: &Context<'_, '_>) -> bool {
         None => {
             let metadata = server.metadata.current();
             let stored = metadata.settings.get(Setting::NoevictDatabases.param().name);
-            stored.and_then(|it| Exemptions::new("", &it.value)).map(Into::into)
+            stored.and_then(|it| Exemptions::new("", &it.value, Policy::AllkeysLru)).map(Into::into)
         }
     };
     rules.is_some_and(|rules| rules.has_database(cx.session.db()))
@@ -283,7 +285,8 @@ pub(crate) fn shutdown(
     if abort {
         return Err(Error::new("ERR No shutdown in progress."));
     }
-    if given("SAVE") && cx.server.config.text_of(Setting::SnapshotDir).is_empty() {
+    let is_off = opens_directory_on_demand() && !cx.server.process.saves();
+    if given("SAVE") && (is_off || cx.server.config.text_of(Setting::SnapshotDir).is_empty()) {
         return Err(Error::new("ERR this cache keeps nothing on disk; use SHUTDOWN NOSAVE"));
     }
     let busy = cx.server.busy_local_node();
@@ -293,6 +296,7 @@ pub(crate) fn shutdown(
         return Err(running.busy());
     }
     cx.server.set_at_stop(AtStop::of(given));
+    cx.server.process.was_asked_to_save.store(true, Relaxed);
     tracing::info!(client = cx.session.client.addr, "SHUTDOWN: stopping");
     // A cluster node hands over its slots first. While a script takes too long, it cannot: the script has locked all
     // keys, and has changed only a part of those that it wants to.
@@ -302,5 +306,8 @@ pub(crate) fn shutdown(
     }
     // As in Redis, there is no reply: the connection is closed.
     cx.session.closing = true;
+    let process = &cx.server.process;
+    let ends_process = process.members().first().is_some_and(|it| std::ptr::eq(&**it, cx.server));
+    cx.session.awaits_exit = ends_process && process.saves() && !given("NOSAVE");
     Ok(())
 }

@@ -5,7 +5,7 @@ use crate::command::options::{check_len, clamped, int, key, len, padding, range,
 use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
-use crate::store::{Classes, Effect, Expiry, Form, Keyspace, Str};
+use crate::store::{Classes, Effect, Expiry, Form, Keyspace, Leaves, Str};
 use bytes::Bytes;
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
@@ -290,7 +290,7 @@ pub(crate) fn bitop(
             cx.keyspace.notify(Classes::GENERIC, "del", args.at(2));
         }
     } else {
-        cx.keyspace.make_room_for(args.at(2), result.len())?;
+        cx.keyspace.make_room_for(args.at(2), Leaves::Cached, result.len())?;
         let (form, before) = (Form::raw(result.len()), cx.keyspace.overwritten(args.at(2)));
         cx.keyspace.put_as(args.at(2), (&result).into(), Expiry::Never, form)?;
         cx.keyspace.notify_overwritten(before, args.at(2));

@@ -5,7 +5,7 @@ use crate::collections::Collection;
 use crate::command::row::Context;
 use crate::extensions::Extension;
 use crate::resp::Error;
-use crate::store::{AnyObject, ValueRef};
+use crate::store::{AnyObject, Leaves, ValueRef};
 
 /// Refuses a value that some member of the cluster may be unable to read. A journal is exempt: its sender has checked,
 /// and a node replays its log before it knows the feature level.
@@ -40,5 +40,5 @@ pub(super) fn make_room(cx: &mut Context<'_, '_>, key: &[u8], bytes: usize) -> R
         return Err(Error::OOM);
     }
     cx.keyspace.check_growth(key, bytes)?;
-    Ok(cx.keyspace.make_room_for(key, bytes)?)
+    Ok(cx.keyspace.make_room_for(key, Leaves::Changed, bytes)?)
 }

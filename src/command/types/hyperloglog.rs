@@ -7,7 +7,7 @@ use crate::command::row::Context;
 use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
-use crate::store::{Access, Classes, Expiry, Form, Value};
+use crate::store::{Access, Classes, Expiry, Form, Leaves, Value};
 use bytes::Bytes;
 
 impl From<Damaged> for Error {
@@ -39,9 +39,9 @@ fn put(cx: &mut Context<'_, '_>, key: &[u8], sketch: Sketch) -> Result<(), Error
     let (charged, expires_at) = old.unwrap_or_default();
     let bytes = Bytes::from(sketch.into_bytes());
     // The key may itself be evicted to make room.
-    cx.keyspace.make_room_for(key, bytes.len().saturating_sub(charged))?;
+    cx.keyspace.make_room_for(key, Leaves::Changed, bytes.len().saturating_sub(charged))?;
     let expiry = expires_at.map_or(Expiry::Never, Expiry::At);
-    Ok(cx.keyspace.put_as(key, (&bytes).into(), expiry, Form::raw(bytes.len()))?)
+    Ok(cx.keyspace.put_as(key, (&bytes).into(), expiry, Form::Raw)?)
 }
 
 pub(crate) fn pfadd(

@@ -12,7 +12,7 @@ use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use crate::store::Access;
-use crate::store::{Classes, Expiry, Keyspace, Str};
+use crate::store::{Classes, Expiry, Form, Keyspace, Str};
 
 pub(crate) fn get(
     cx: &mut Context<'_, '_>,
@@ -99,8 +99,8 @@ pub(crate) fn append(
     if cx.keyspace.contains(key(args)) {
         cx.keyspace.modify(key(args), new_len, |bytes| bytes.extend_from_slice(added))?;
     } else {
-        // Creates the string as SET does, so that OBJECT ENCODING is the same.
-        cx.keyspace.put(key(args), added.into(), Expiry::Never)?;
+        // In Redis, OBJECT ENCODING then is the same as after SET.
+        cx.keyspace.put_as(key(args), added.into(), Expiry::Never, Form::Counted)?;
     }
     cx.keyspace.notify(Classes::STRING, "append", key(args));
     reply.int(new_len as i64);

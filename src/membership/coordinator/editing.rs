@@ -150,8 +150,10 @@ impl<N: Connections> Driver<N> {
             "keeping the keys of silent or stopped nodes"
         } else if !Feature::CompletionRecords.is_on_at(level) {
             "requests that wait out a failover, and voters in several zones"
-        } else {
+        } else if !Feature::Exemptions.is_on_at(level) {
             "eviction exemptions, values on disk, and subscribers that outlast a failover"
+        } else {
+            "the policy volatile-strings-lru, which evicts no jobs"
         };
         (level < LEVEL && self.blockers().is_empty()).then(|| {
             format!(

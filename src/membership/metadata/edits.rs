@@ -3,7 +3,8 @@
 use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
 use crate::config::{
-    EXEMPTIONS_NEED_LEVEL, LOG_NEEDS_LEVEL, Setting, Trait, asks_for_log, find, format_size,
+    EXEMPTIONS_NEED_LEVEL, ExemptUse, LOG_NEEDS_LEVEL, Setting, Trait, asks_for_log, find,
+    format_size,
 };
 use crate::feature::{Feature, LEVEL};
 use crate::search::add_definition;
@@ -60,8 +61,10 @@ pub(crate) fn edited(
             removed = deleted;
         }
         Edit::Set(values) => {
+            let mut uses: Vec<_> = roll.exempt_uses().collect();
+            uses.retain(|_| ExemptUse::outlasts(values.iter().map(|(name, _)| name.as_str())));
             for (name, value) in values {
-                check(&name, &value, roll, current.stamp.level).map_err(|reason| {
+                check(&name, &value, roll, &uses, current.stamp.level).map_err(|reason| {
                     format!(
                         "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
                     )
@@ -123,7 +126,13 @@ fn set_users(metadata: &mut Metadata, text: &str) -> Result<(), String> {
 }
 
 /// Checks what the client's coordinator cannot know about a value.
-fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String> {
+fn check(
+    name: &str,
+    value: &str,
+    roll: &Roll,
+    uses: &[ExemptUse],
+    level: u16,
+) -> Result<(), String> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(format!("argument must be at most {VALUE_BYTES_MAX} bytes"));
     }
@@ -136,7 +145,7 @@ fn check(name: &str, value: &str, roll: &Roll, level: u16) -> Result<(), String>
         if param.has(Trait::Exempts) && !value.is_empty() && !Feature::Exemptions.is_on_at(level) {
             return Err(EXEMPTIONS_NEED_LEVEL.to_owned());
         }
-        roll.exempt_uses().try_for_each(|used| used.check_limit(param, value))?;
+        uses.iter().try_for_each(|used| used.check_limit(param, value))?;
         if Setting::Maxdisk.is(param)
             && value != "0"
             && let Some(node) = roll.node_without_disk()

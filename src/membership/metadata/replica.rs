@@ -15,6 +15,7 @@ use crate::membership::wire::{Holding, Offer};
 use crate::migration::colocation;
 use crate::server::{Role, Server};
 use crate::state::Submitted;
+use crate::store::Policy;
 use anyhow::{Context, Result, anyhow};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ pub(crate) enum Taken {
 /// Returns the metadata of a new cluster, with the flags of its founder.
 fn first_metadata(server: &Server) -> Metadata {
     let mut metadata = Metadata::default();
-    metadata.stamp.level = LEVEL;
+    (metadata.stamp.level, metadata.has_safe_defaults) = (LEVEL, true);
     for (name, value) in server.metadata.flags.lock().iter().cloned() {
         metadata.settings.insert(name, StoredSetting { value, version: 0 });
         metadata.stamp.seed = Some(fastrand::u32(..));
@@ -112,7 +113,11 @@ impl Replica {
         server.metadata.is_transient.store(settings.is_new_cluster && data.is_none(), Relaxed);
         let mut replica = Replica::new(server);
         replica.is_node_of_up = settings.kind == Kind::Node && settings.expected_nodes > 0;
+        let is_known = metadata != Metadata::default();
         replica.apply(Arc::new(metadata)).context("metadata.json in --data-dir")?;
+        if is_known {
+            replica.keep_earlier_policy();
+        }
         Ok(replica)
     }
 
@@ -204,6 +209,7 @@ impl Replica {
                 }));
             }
         }
+        self.keep_earlier_policy();
         let shared = &self.server.metadata;
         if (is_new || !shared.was_granted())
             && let Err(error) = colocation::follow(&self.server, &shared.current())
@@ -226,9 +232,29 @@ impl Replica {
         if is_new { Taken::New } else { Taken::Same }
     }
 
+    /// Gives a node that names no policy the default of the release that has created its cluster.
+    fn keep_earlier_policy(&mut self) {
+        let (shared, param) = (&self.server.metadata, Setting::MaxmemoryPolicy.param());
+        let (metadata, policy) = (shared.current(), Policy::AllkeysLru.name());
+        if metadata.has_safe_defaults || !shared.has_default_policy.swap(false, Relaxed) {
+            return;
+        }
+        let own = self.own_values.iter_mut().filter(|(own, _)| own.index == param.index);
+        own.for_each(|(_, value)| policy.clone_into(value));
+        if !metadata.settings.contains_key(param.name)
+            && let Err(error) = adopt_setting(&self.server, param, policy)
+        {
+            tracing::warn!(error = %error.text(), "cannot keep the policy {policy}");
+        }
+    }
+
     /// Warns if the cluster's users are not those of this member's files.
     fn compare_users(&self) {
         let in_force = self.server.users.text();
+        let precedence = self.server.process.precedence.get();
+        if precedence.is_some_and(|it| !it.user_changes(&in_force).is_empty()) {
+            return;
+        }
         let [own, in_force] =
             [&self.own_users, &in_force].map(|text| text.lines().collect::<BTreeSet<_>>());
         if own.is_empty() || own == in_force || self.is_node_of_up {
@@ -330,8 +356,12 @@ impl Replica {
             let is_of_flag = |it: &&StoredSetting| it.version == 0 && param.has(Trait::Exempts);
             let both =
                 setting.filter(is_of_flag).and_then(|it| param.with_flag(&it.value, own).ok());
+            // Files are loaded before the cluster has stored such a value.
+            let precedence = self.server.process.precedence.get().filter(|_| !shared.was_granted());
+            let prevailing =
+                precedence.zip(setting).and_then(|(own, it)| own.setting(param, &it.value));
             let (name, value) = (param.name, setting.map_or(own, |setting| &setting.value));
-            let value = both.as_ref().unwrap_or(value);
+            let value = prevailing.as_ref().or(both.as_ref()).unwrap_or(value);
             let before = config.get(param);
             match adopt_setting(&self.server, param, value) {
                 Ok(()) if config.get(param) == before => {}
@@ -372,9 +402,14 @@ impl Replica {
 
     /// Handles the result of an edit.
     pub(crate) fn answered(&mut self, id: EditId, result: Edited) {
-        if let Some((submitted, _)) = self.sending.take_if(|_| id == self.id)
-            && let Err(Err(error)) = submitted.done.send(result)
-        {
+        let Some((submitted, _)) = self.sending.take_if(|_| id == self.id) else { return };
+        if let (Ok(_), Edit::Users(Change::Load(users))) = (&result, submitted.edit) {
+            let process = self.server.process.clone();
+            drop(spawn_blocking(move || {
+                process.precedence.get().inspect(|it| it.record_users(&users));
+            }));
+        }
+        if let Err(Err(error)) = submitted.done.send(result) {
             tracing::warn!(error, "a change of users or settings has failed");
         }
     }

@@ -325,7 +325,7 @@ impl Target {
             bail!("it replied {info}");
         }
         // The survey has found room for the exempt keys, but they may grow meanwhile.
-        self.keeps_keys = store.budget.has_exemptions();
+        self.keeps_keys = store.budget.exempt() > 0;
         let Some(room) =
             Room::of(&info, store).filter(|room| !room.evicts || self.forbids_eviction)
         else {

@@ -11,6 +11,7 @@ use crate::config::Setting;
 use crate::server::dispatch::Service;
 use crate::server::export::Job;
 use crate::server::handle::{Arrival, Moving};
+use crate::server::saving;
 use crate::server::standby::Inflow;
 use crate::state::ReplyMode;
 use crate::state::TOO_MANY_CLIENTS;
@@ -135,6 +136,18 @@ impl<S: Service> Serving<S> {
         }
     }
 
+    #[cold]
+    fn await_exit(&mut self) {
+        let Some(Connection { worker, stream, session, .. }) = self.connection.take() else {
+            return;
+        };
+        session.client.forget_descriptor();
+        session.end(&worker.server);
+        if let Ok(stream) = stream.unregister() {
+            saving::hold_until_exit(worker.server.clone(), stream);
+        }
+    }
+
     /// Hands the connection over to another worker; keeps it if that refuses.
     #[cold]
     fn depart(&mut self, next: usize) {
@@ -202,6 +215,8 @@ impl<S: Service> Future for Serving<S> {
         if let Err(error) = ended {
             let client = connection.session.client.addr.as_str();
             tracing::debug!(client, %error, "connection lost");
+        } else if connection.session.awaits_exit {
+            this.await_exit();
         } else if let Some(next) = connection.moves_to {
             this.depart(next.into());
         } else if let Some(pending) = connection.pending.take()

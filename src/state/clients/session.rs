@@ -126,6 +126,8 @@ pub struct Session {
     pub(crate) uses_own_links: bool,
     /// Whether to close the connection after all replies have been sent.
     pub closing: bool,
+    /// It has sent SHUTDOWN, so its socket stays open until the process has saved its keys.
+    pub(crate) awaits_exit: bool,
 }
 
 impl Session {
@@ -178,6 +180,7 @@ impl Session {
             link_class: Class::Fast,
             uses_own_links: false,
             closing: false,
+            awaits_exit: false,
         }
     }
 

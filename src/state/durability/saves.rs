@@ -87,6 +87,8 @@ struct State {
 pub(crate) struct Saves {
     /// With the open file that holds its lock.
     directory: OnceLock<(PathBuf, File)>,
+    /// The directory of a node whose snapshots are off. It is opened when a client first asks for a file.
+    pub(crate) planned_directory: OnceLock<PathBuf>,
     state: Mutex<State>,
     requested: Condvar,
     visited: AtomicU64,
@@ -114,6 +116,11 @@ impl Saves {
     /// Returns the directory, if the node has one.
     pub(crate) fn directory(&self) -> Option<&Path> {
         self.directory.get().map(|(path, _)| path.as_path())
+    }
+
+    /// Returns whether the node has a directory, or would open one.
+    pub(crate) fn has_place(&self) -> bool {
+        self.directory().is_some() || self.planned_directory.get().is_some()
     }
 
     pub(crate) fn status(&self) -> SaveStatus {

@@ -1,6 +1,6 @@
 //! The eviction policies.
 
-/// The policies (`maxmemory-policy`): Redis's, with Redis's meaning, and one of our own.
+/// The policies (`maxmemory-policy`): Redis's, with Redis's meaning, and two of our own.
 ///
 /// "Exact" means within the shard of the key that needs memory: each shard keeps its own order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -31,15 +31,17 @@ pub enum Policy {
     VolatileTtl,
     /// Commands that need memory answer `-OOM`.
     NoEviction,
+    /// As `AllkeysLru`, but keys that do not expire are exempt unless they are plain strings: see `store/exemptions.rs`.
+    VolatileStringsLru,
 }
 
 use Policy::{
     AllkeysLfu, AllkeysLrm, AllkeysLru, AllkeysRandom, AllkeysS3fifo, NoEviction, VolatileLfu,
-    VolatileLrm, VolatileLru, VolatileRandom, VolatileTtl,
+    VolatileLrm, VolatileLru, VolatileRandom, VolatileStringsLru, VolatileTtl,
 };
 
 impl Policy {
-    const ALL: [Policy; 11] = [
+    const ALL: [Policy; 12] = [
         AllkeysLru,
         AllkeysLfu,
         AllkeysLrm,
@@ -51,6 +53,7 @@ impl Policy {
         VolatileRandom,
         VolatileTtl,
         NoEviction,
+        VolatileStringsLru,
     ];
 
     /// The names that `maxmemory-policy` takes, in the order of [`Policy::from_index`].
@@ -66,6 +69,7 @@ impl Policy {
         "volatile-random",
         "volatile-ttl",
         "noeviction",
+        "volatile-strings-lru",
     ];
 
     /// Returns the policy by its index in [`Policy::NAMES`], or the default if the index is out of range.
@@ -76,6 +80,11 @@ impl Policy {
     /// Returns its name.
     pub fn name(self) -> &'static str {
         Self::NAMES[self as usize]
+    }
+
+    /// Returns the policy that orders the keys which are not exempt.
+    pub(crate) fn order(self) -> Self {
+        if self == VolatileStringsLru { AllkeysLru } else { self }
     }
 
     /// Returns whether it counts how often keys are used.
@@ -93,7 +102,7 @@ impl Policy {
         use Policy::{AllkeysLfu, AllkeysLrm, AllkeysLru, AllkeysS3fifo};
         use Policy::{VolatileLfu, VolatileLrm, VolatileLru};
         let any = [AllkeysLru, AllkeysLrm, AllkeysLfu, AllkeysS3fifo];
-        any.contains(&self) || [VolatileLru, VolatileLrm, VolatileLfu].contains(&self)
+        any.contains(&self.order()) || [VolatileLru, VolatileLrm, VolatileLfu].contains(&self)
     }
 
     /// Returns whether it depends on how keys are read.
@@ -124,7 +133,7 @@ mod tests {
             assert_eq!(Policy::from_index(index as u64), policy);
             let words: String = policy.name().split('-').collect();
             assert_eq!(format!("{policy:?}").to_lowercase(), words);
-            assert_eq!(policy.is_volatile(), policy.name().starts_with("volatile"));
+            assert_eq!(policy.is_volatile(), policy.order().name().starts_with("volatile"));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Moves values to another key or database, and swaps databases.
 
-use super::{Access, Keyspace};
+use super::{Access, Bound, Keyspace};
 use crate::store::Error;
 use crate::store::content::{Content, Input};
 use crate::store::entry::Taken;
@@ -54,8 +54,11 @@ impl Keyspace<'_> {
         let (frequency, charged, expires) =
             (view.frequency, view.charged, view.expires_at.is_some());
         let string_len = view.value.plain().and_then(|it| Some(it.string().ok()?.len()));
-        if self.is_near_ceiling(charged) && self.is_exempt_in(db, to) && !self.is_exempt(from) {
-            self.check_ceiling(charged)?;
+        if self.is_near_ceiling(charged)
+            && self.has_rules(|it| it.names(db, to))
+            && !self.is_exempt(from)
+        {
+            self.check_bound(Bound::Ceiling, charged)?;
         }
         if crowded {
             let shard = self.shard(hash);

@@ -42,13 +42,30 @@ impl Shard {
         // The size of the cell changes, or the value moves.
         let key = SmallVec::<[u8; COPIED]>::from_slice(self.entries.key(handle));
         let mut copy = SmallVec::new();
-        let upkeep = self.next_upkeep(handle);
+        let (upkeep, was_covered) = (self.next_upkeep(handle), self.is_covered(handle));
         let value = self.entries.to_input(handle, &mut copy);
         let content = Content { tag, key: &key, value, expires_at };
         self.replace(hash, handle, content, now, budget);
-        self.followers.journal.narrow(hash, || self.tags.db(tag), Extent::Deadline);
+        self.narrow_change(Name { hash, tag, key: &key }, was_covered, Extent::Deadline);
         if upkeep.is_some() {
             self.note_upkeep(Name { hash, tag, key: &key }, upkeep, budget);
+        }
+    }
+
+    /// Has the journal send only the `extent` of the change that was just made, unless the key has become exempt by it. A
+    /// standby may have evicted that key, and would then lack it for good.
+    fn narrow_change(
+        &mut self,
+        Name { hash, tag, key }: Name<'_>,
+        was_covered: bool,
+        extent: Extent,
+    ) {
+        if self.followers.journal.open.is_empty() {
+            return;
+        }
+        let find = || self.index.find(hash, |handle| self.entries.is(handle, tag, key));
+        if was_covered || !find().is_some_and(|handle| self.is_covered(handle)) {
+            self.followers.journal.narrow(hash, || self.tags.db(tag), extent);
         }
     }
 
@@ -123,6 +140,7 @@ impl Shard {
         if content.expires_at != 0 {
             self.schedule(handle, content.tag, content.expires_at, now);
         }
+        self.follow_write(hash, handle);
         if (old_expiry == 0) != (content.expires_at == 0) {
             self.eviction.expiry_changed(&mut self.entries, handle);
         }
@@ -141,9 +159,9 @@ impl Shard {
         change: impl FnOnce(&mut BytesMut) -> (T, Effect),
     ) -> T {
         self.tell_moments(Event::WillChange, (hash, handle), budget);
-        let was_compressed = self.entries.is_lazy(handle);
+        let (was_compressed, form) = (self.entries.is_lazy(handle), self.entries.form(handle));
         let (tag, expires_at) = (self.entries.meta(handle).tag(), self.entries.expires_at(handle));
-        let key = self.entries.key(handle).to_vec();
+        let (key, was_covered) = (self.entries.key(handle).to_vec(), self.is_covered(handle));
         let (list, charge) = (self.entries.list(handle), self.entries.charge(handle));
         let taken = (!was_compressed).then(|| self.entries.take_string(handle)).flatten();
         self.eviction.order.recharge(list, charge, self.entries.charge(handle));
@@ -175,10 +193,15 @@ impl Shard {
         let value = changed(&bytes, slack);
         let content = Content { tag, key: &key, value, expires_at };
         match effect {
-            Effect::None => self.rewrite(hash, handle, content, now, budget),
+            Effect::None => {
+                // The journal hears of no change, so the string must not become a counter here alone.
+                let form = if form.is_counter() { Form::Raw } else { Form::Separate };
+                let value = Input::Str { value: Str::Shared(&bytes), slack, form };
+                self.rewrite(hash, handle, Content { value, ..content }, now, budget);
+            }
             _ => {
                 self.replace(hash, handle, content, now, budget);
-                self.followers.journal.narrow(hash, || self.tags.db(tag), Extent::InPlace);
+                self.narrow_change(Name { hash, tag, key: &key }, was_covered, Extent::InPlace);
             }
         }
         if was_compressed {
@@ -190,5 +213,5 @@ impl Shard {
 
 /// Returns the input for a string that was changed in place.
 pub(in crate::store) fn changed(bytes: &Bytes, slack: usize) -> Input<'_> {
-    Input::Str { value: Str::Shared(bytes), slack, form: Form::raw(bytes.len()) }
+    Input::Str { value: Str::Shared(bytes), slack, form: Form::Raw }
 }

@@ -169,8 +169,7 @@ impl Shard {
 
     fn may_be_evicted(&self, handle: u32) -> bool {
         let meta = self.entries.meta(handle);
-        self.parts.tier.may_evict(meta.expires())
-            && !self.is_covered(meta.tag(), self.entries.key(handle))
+        self.parts.tier.may_evict(meta.expires()) && !self.is_covered(handle)
     }
 
     /// Returns whether the value of an entry may be on disk, which can fail at any time.

@@ -39,15 +39,31 @@ impl Shard {
 
     /// Returns the share of an entry in that memory.
     pub(in crate::store) fn exempt_bytes_of(&self, handle: u32) -> usize {
-        let is_exempt = self.is_covered(self.entries.meta(handle).tag(), self.entries.key(handle));
-        if is_exempt { self.entries.charge(handle) + INDEX_BYTES } else { 0 }
+        if self.is_covered(handle) { self.entries.charge(handle) + INDEX_BYTES } else { 0 }
     }
 
-    /// Returns whether the rules exempt a key. Those of flushed databases are not.
+    /// Returns whether the rules exempt an entry. Those of flushed databases are not.
+    pub(in crate::store) fn is_covered(&self, handle: u32) -> bool {
+        self.is_covered_as(handle, self.entries.is_lasting(handle))
+    }
+
+    /// Does the same as if the entry were lasting, or were not.
     #[inline]
-    pub(super) fn is_covered(&self, tag: u8, key: &[u8]) -> bool {
-        self.exemptions()
-            .is_some_and(|rules| self.tags.db(tag).is_some_and(|db| rules.covers(db, key)))
+    pub(in crate::store) fn is_covered_as(&self, handle: u32, is_lasting: bool) -> bool {
+        let Some(rules) = self.exemptions() else { return false };
+        let db = || self.tags.db(self.entries.meta(handle).tag());
+        (is_lasting || rules.has_names())
+            && db().is_some_and(|db| rules.covers(db, self.entries.key(handle), is_lasting))
+    }
+
+    /// Corrects the mark of an entry that has got another value or expiry time.
+    pub(super) fn follow_write(&mut self, hash: u64, handle: u32) {
+        if self.entries.is_exempt(handle) && !self.is_covered(handle) {
+            self.eviction.order.remove(&mut self.entries, handle);
+            self.eviction.inserted(&mut self.entries, handle, hash);
+        } else if self.entries.is_lasting(handle) {
+            self.review(handle);
+        }
     }
 
     /// Adopts the current rules.
@@ -77,7 +93,7 @@ impl Shard {
 
     /// Corrects the mark of an entry. Returns whether the entry is exempt.
     pub(super) fn review(&mut self, handle: u32) -> bool {
-        let is_exempt = self.is_covered(self.entries.meta(handle).tag(), self.entries.key(handle));
+        let is_exempt = self.is_covered(handle);
         if is_exempt != self.entries.is_exempt(handle) {
             self.eviction.set_exempt(&mut self.entries, handle, is_exempt);
             if is_exempt && self.entries.is_cold(handle) {

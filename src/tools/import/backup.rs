@@ -9,7 +9,7 @@ use crate::dump::{Assembly, Limits, encode_for_node};
 use crate::journal::{Damaged, Edit, Key, Metadata, Record, Records};
 use crate::persistence::Summary;
 use crate::persistence::backup::{BackupReader, Header, Item};
-use crate::resp::ArgsBuf;
+use crate::resp::{ArgsBuf, parse_int};
 use crate::store::ValueRef;
 use anyhow::{Context, Result, bail, ensure};
 use std::io::BufRead;
@@ -102,7 +102,13 @@ impl Restorer<'_> {
             expires_at,
             idle_s: Some(metadata.idle_s),
             payload: Ok(encode_for_node(value)),
-        }))
+        }))?;
+        // A dump does not say that a string is a counter, but an empty APPEND makes it one. Integers need no such help.
+        let is_unmarked = value.string().is_ok_and(|string| parse_int(&string).is_none());
+        if metadata.is_counter && is_unmarked && expires_at == 0 {
+            self.execute(key, "append", &[b"APPEND", key.name, b""])?;
+        }
+        Ok(())
     }
 
     fn execute(&mut self, key: Key<'_>, name: &'static str, words: &[&[u8]]) -> Result<()> {

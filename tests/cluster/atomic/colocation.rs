@@ -225,7 +225,7 @@ fn keys_that_do_not_fit_or_are_being_exported_stay() {
 
 #[test]
 fn only_a_full_cache_evicts_for_a_rule() {
-    let up = Server::up(&["--maxmemory", "16mb"]);
+    let up = Server::up(&["--maxmemory", "16mb", "--maxmemory-policy", "allkeys-lru"]);
     let mut conn = up.conn();
     let mut put = |prefix: &str, count: usize| {
         (0..count).for_each(|at| _ = conn.cmd(&format!("SETRANGE {prefix}{at} 9999 x")));

@@ -21,8 +21,7 @@ fn the_file_of_any_coordinator_sets_the_level_of_all_members() {
     done(authority, &["CONFIG SET atomicity node"]);
     other.server.kill();
     other.restart();
-    other.wait_logged(&["--atomicity has no effect"]);
-    assert!(served(&other.server, &["INFO larder"]).text().contains("atomicity:node\r"));
+    wait_for("the safer value of the file", || parameter(node, "atomicity") == "strict");
     assert_eq!(served(authority, &["LARDER UNSET atomicity"]).int(), 1);
     assert_eq!(parameter(&other.server, "atomicity"), "transactions");
 }

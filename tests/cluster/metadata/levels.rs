@@ -7,21 +7,21 @@ use crate::util::wait_for;
 
 fn is_advised(cluster: &Cluster) -> bool {
     let (_, status) = cluster_status(&cluster.authority().server.addr);
-    status.replace('\n', " ").contains("feature level 4 is available")
+    status.replace('\n', " ").contains("feature level 5 is available")
 }
 
 /// Raises the level of a cluster that is ready for it.
 fn upgrade(cluster: &Cluster) {
     wait_for("the status says so", || is_advised(cluster));
     let said = cluster_command(&["upgrade", &cluster.authority().server.addr]);
-    assert!(said.contains("feature level 4"), "{said}");
+    assert!(said.contains("feature level 5"), "{said}");
     wait_for("the advice is gone", || !is_advised(cluster));
 }
 
 #[test]
 fn a_directory_without_metadata_has_level_0_until_it_is_raised() {
     let mut cluster = Cluster::start(1);
-    assert_eq!(cluster.nodes[0].overview()["feature_level"], 4);
+    assert_eq!(cluster.nodes[0].overview()["feature_level"], 5);
     let authority = &mut cluster.coordinators[0];
     authority.server.kill();
     std::fs::remove_file(format!("{}/metadata.json", authority.data)).unwrap();

@@ -49,7 +49,7 @@ fn settings_reach_later_and_restarted_members_until_they_are_unset() {
 
     assert_eq!(cluster.conn().cmd("LARDER UNSET MAXMEMORY-POLICY lfu-log-factor").int(), 1);
     assert_eq!(parameter(&later.server, POLICY), "allkeys-lfu");
-    assert_eq!(parameter(&cluster.nodes[0].server, POLICY), "allkeys-lru");
+    assert_eq!(parameter(&cluster.nodes[0].server, POLICY), "volatile-strings-lru");
 }
 
 #[test]

@@ -114,6 +114,7 @@ fn a_node_without_a_directory_fails_if_the_others_save() {
 #[test]
 fn a_copy_of_a_snapshot_that_was_loaded_brings_nothing_back() {
     let mut cluster = start(1, 0);
+    assert_eq!(cluster.conn().cmd("CONFIG SET recovery exact"), ok());
     let path = file(&cluster, 0, "final.snapshot");
     assert!(cluster.nodes[0].server.terminate().success());
     let copy = std::fs::read(&path).unwrap();

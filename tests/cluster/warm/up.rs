@@ -55,6 +55,7 @@ fn a_snapshot_loads_once_and_only_in_its_cluster() {
     let file = dir.path().join("node-1/final.snapshot");
     let mut up = start(&dir, "1");
     for how in ["SHUTDOWN NOSAVE", "SHUTDOWN", "lose the table"] {
+        assert_eq!(up.conn().cmd("CONFIG SET recovery exact"), ok());
         set_all(&mut up.conn(), "old");
         shut_down(up, "SHUTDOWN");
         let copy = fs::read(&file).unwrap();

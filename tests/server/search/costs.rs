@@ -127,7 +127,7 @@ fn many_slow_queries_let_a_quick_one_pass() {
 
 #[test]
 fn a_new_index_evicts_compressed_keys() {
-    let server = Server::lone(&["--maxmemory", "4mb"]);
+    let server = Server::lone(&["--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru"]);
     let (conn, mut numbers) = (&mut server.conn(), 0..);
     run(conn, CREATE);
     while info(conn, "evicted_keys") < 1000 {
@@ -144,7 +144,7 @@ fn a_new_index_evicts_compressed_keys() {
 fn three_full_servers_keep_documents_filters_and_an_index_through_a_failover() {
     const HOT: usize = 20;
     let site = Site::new();
-    let mut servers = site.three("--maxmemory 4mb");
+    let mut servers = site.three("--maxmemory 4mb --maxmemory-policy allkeys-lru");
     let conn = &mut servers[0].conn();
     run(conn, "FT.CREATE i ON JSON PREFIX 1 k SCHEMA $.n AS n NUMERIC $.g AS g TAG $.t AS t TEXT");
     let document = |name: &str, tag: &str, number: usize| {
@@ -176,7 +176,7 @@ fn three_full_servers_keep_documents_filters_and_an_index_through_a_failover() {
     site.wait_even(&[1, 2, 3]);
     servers[2].kill();
     (0..10).for_each(|_| churn(conn));
-    servers[2] = site.machine(3, "--maxmemory 4mb").ready();
+    servers[2] = site.machine(3, "--maxmemory 4mb --maxmemory-policy allkeys-lru").ready();
     (0..10).for_each(|_| churn(conn));
     site.wait_even(&[1, 2, 3]);
     churn(&mut servers[2].conn());

@@ -179,7 +179,7 @@ fn the_files_leave_room_on_a_small_disk() {
 #[test]
 fn three_servers_outlast_each_fault_at_a_primary_and_at_a_standby() {
     let (site, keys) = (site_with_bad_disks(), 2 * FEW);
-    let mut servers = site.three(&format!("{FLAGS} --noevict-prefixes job:"));
+    let mut servers = site.three(&format!("{FLAGS} {ALL_KEYS} --noevict-prefixes job:"));
     let conn = &mut servers[0].conn();
     write(conn, "job:", 0..300, 0);
     for (part, (fault, words)) in

@@ -28,7 +28,7 @@ fn assert_filled(conn: &mut Conn, keys: usize, version: u64) {
 fn a_server_restarts_from_its_snapshot_and_its_log() {
     for files in ["", "--appendonly yes"] {
         let site = Site::new();
-        let flags = format!("--dir d {FLAGS} --noevict-prefixes job: {files}");
+        let flags = format!("--dir d {FLAGS} {ALL_KEYS} --noevict-prefixes job: {files}");
         let mut server = site.alone(&flags);
         let (conn, empty_mb) = (&mut server.conn(), server.peak_mb());
         fill(conn, KEYS);
@@ -152,7 +152,7 @@ fn three_servers_keep_them_through_a_join_and_a_leave() {
 fn an_index_finds_cold_documents() {
     const DOCUMENTS: usize = 5000;
     let site = Site::new();
-    let server = site.alone(&format!("--dir d {FLAGS} --compression no"));
+    let server = site.alone(&format!("--dir d {FLAGS} {ALL_KEYS} --compression no"));
     let conn = &mut server.conn();
     let create = |name| {
         format!("FT.CREATE {name} ON JSON PREFIX 1 d: SCHEMA $.n AS n NUMERIC $.tag AS tag TAG")

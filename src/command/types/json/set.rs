@@ -10,7 +10,7 @@ use crate::extensions::json::{
 };
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
-use crate::store::{Access, Classes, Effect, Keyspace, ValueType};
+use crate::store::{Access, Classes, Effect, Keyspace, Leaves, ValueType};
 use std::collections::BTreeMap;
 
 /// Clients look for this text.
@@ -34,7 +34,7 @@ fn set_root(
 ) -> Result<bool, Error> {
     let document = Document::new(text);
     if document.heap_bytes() > args.payload_len() {
-        cx.keyspace.make_room_for(key(args), document.heap_bytes())?;
+        cx.keyspace.make_room_for(key(args), Leaves::Changed, document.heap_bytes())?;
     }
     let expires_at = match (deadline(cx.keyspace, key(args))?, condition) {
         (Some(_), Condition::IfAbsent) | (None, Condition::IfPresent) => return Ok(false),

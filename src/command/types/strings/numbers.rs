@@ -26,7 +26,7 @@ fn add(
 #[inline]
 pub(super) fn put_integer(cx: &mut Context<'_, '_>, key: &[u8], new: i64) -> Result<(), Error> {
     let mut text = itoa::Buffer::new();
-    cx.keyspace.put(key, text.format(new).as_bytes().into(), Expiry::Keep)?;
+    cx.keyspace.put_as(key, text.format(new).as_bytes().into(), Expiry::Keep, Form::Counted)?;
     cx.keyspace.notify(Classes::STRING, "incrby", key);
     Ok(())
 }
@@ -34,7 +34,7 @@ pub(super) fn put_integer(cx: &mut Context<'_, '_>, key: &[u8], new: i64) -> Res
 /// Does the same for an increment by a floating-point number.
 pub(super) fn put_float(cx: &mut Context<'_, '_>, key: &[u8], text: &str) -> Result<(), Error> {
     // Redis does not store the result as an integer even if it is one.
-    let form = if parse_int(text.as_bytes()).is_some() { Form::Embedded } else { Form::Natural };
+    let form = if parse_int(text.as_bytes()).is_some() { Form::Embedded } else { Form::Counted };
     cx.keyspace.put_as(key, text.as_bytes().into(), Expiry::Keep, form)?;
     cx.keyspace.notify(Classes::STRING, "incrbyfloat", key);
     Ok(())

@@ -38,8 +38,8 @@ pub(super) fn close(server: &Server, (topic, name): &Subscription) {
     }
     let closed = server.relayed.close(*topic, name);
     if closed > 0 {
-        let name = name.escape_ascii();
-        tracing::info!(%name, closed, "messages may have been lost: closed subscribers");
+        // The name of a channel may be a secret, as that of a session's notifications is.
+        tracing::info!(closed, "messages may have been lost: closed subscribers");
     }
 }
 
