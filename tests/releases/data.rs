@@ -221,7 +221,8 @@ fn a_server_of_4e9ffba0_that_is_full_of_hashes_stays_a_cache() {
         wait_for("all keys", || ask(&addr, &["DBSIZE".to_owned()]) == record["keys"]);
         let (conn, text) = (&mut Conn::tcp(&addr), "x".repeat(60));
         let fields = String::from_iter((0..12).map(|field| format!(" {field} {text}")));
-        assert!(conn.cmd("OBJECT IDLETIME user:1599").int() > 60);
+        let idle = [600, 1599].map(|it| conn.cmd(&format!("OBJECT IDLETIME user:{it}")).int());
+        assert!(idle[0] > idle[1] + 5, "{name}: {idle:?}");
         assert_eq!(conn.cmd("HGET user:1599 11").text(), text);
         for number in 0..1600 {
             assert_eq!(conn.cmd(&format!("HSET new:{number}{fields}")).int(), 12, "{name}");

@@ -323,7 +323,7 @@ fn mistakes_are_explained() {
     let site = Site::new();
     let start = |flags: &str| site.run(&format!("server --bind @2 --port {PORT} {flags}"));
     fs::write(site.path("file"), "").unwrap();
-    let server = site.alone("--dir other --disk-dir taken --maxdisk 1gb");
+    let server = site.alone(r#"--save "" --disk-dir taken --maxdisk 1gb"#);
     for (flags, advice) in [
         (r#"--maxdisk 1gb --save """#, "--dir or --disk-dir"),
         ("--dir d --maxdisk 100", "16mb"),
