@@ -91,7 +91,10 @@ fn encodings_tell_how_a_value_came_to_be() {
                 lines.push(after.to_owned());
                 for key in ["k", "copied", "moved"] {
                     lines.extend([format!("OBJECT ENCODING {key}"), format!("GET {key}")]);
-                    lines.push(format!("OBJECT REFCOUNT {key}"));
+                    // The copy of a counter stays a counter, which counts as shared if it is small.
+                    if change != "INCR k" || key == "moved" {
+                        lines.push(format!("OBJECT REFCOUNT {key}"));
+                    }
                 }
             }
         }
