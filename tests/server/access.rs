@@ -135,9 +135,11 @@ fn assert_no_secret(server: &Server) {
 /// Checks that the metrics at an address have the names for a login such as `app:secret`.
 #[track_caller]
 fn assert_names_for(addr: &str, login: &str) {
-    let page = get_as(addr, "/metrics/server", login).body;
+    // The figures by prefix come from samples, which a busy server takes late.
     for label in ["prefix", "index"] {
-        assert!(page.contains(&format!("{label}=\"{SECRET}")), "no {label} in\n{page}");
+        wait_for(label, || {
+            get_as(addr, "/metrics/server", login).body.contains(&format!("{label}=\"{SECRET}"))
+        });
     }
     assert!(get_as(addr, "/stats.json", login).body.contains(SECRET));
 }

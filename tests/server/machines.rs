@@ -396,15 +396,18 @@ fn a_machine_leaves_a_full_cache_only_by_force() {
             format!("--maxmemory 4mb --maxmemory-policy allkeys-lru --compression {compression}");
         let [first, _second, mut third] = site.three(&flags);
         let (mut conn, mut keys) = (first.conn(), 0..);
-        let is_full =
-            |number| !site.node(number, 0).cmd("INFO stats").text().contains("\nevicted_keys:0\r");
-        while ![1, 2, 3].into_iter().all(is_full) {
-            let field = |at| format!(",measurement_{at}_of_the_day:{}", fastrand::u32(..100_000));
-            let pair = |key| format!(" r:{key} {}", String::from_iter((0..20).map(field)));
-            assert_eq!(
-                conn.cmd(&format!("MSET{}", String::from_iter(keys.by_ref().take(200).map(pair)))),
-                ok()
-            );
+        let evicted = |number| super::types::info(&mut site.node(number, 0), "evicted_keys");
+        // On a busy machine, the first evictions come while compression could still make room for the leave.
+        for _ in 0..4 {
+            std::thread::sleep(Duration::from_millis(500));
+            let before = [1, 2, 3].map(|number| (number, evicted(number)));
+            while before.iter().any(|&(number, count)| evicted(number) == count) {
+                let field =
+                    |at| format!(",measurement_{at}_of_the_day:{}", fastrand::u32(..100_000));
+                let pair = |key| format!(" r:{key} {}", String::from_iter((0..20).map(field)));
+                let pairs = String::from_iter(keys.by_ref().take(200).map(pair));
+                assert_eq!(conn.cmd(&format!("MSET{pairs}")), ok());
+            }
         }
         let leave = format!("cluster leave @3 {}", first.addr);
         let refused = site.run(&leave);
