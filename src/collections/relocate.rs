@@ -7,10 +7,14 @@
 //! A value may change between two steps. A part of it is then moved twice or not at all, which does no harm. Memory
 //! that a clone shares stays where it is, since a copy would double it.
 
+use std::sync::LazyLock;
+use tikv_jemalloc_ctl::{Access, AsName};
 use triomphe::Arc;
 
-/// A larger allocation has whole pages to itself.
-const SLAB_BYTES_MAX: usize = 14 << 10;
+/// The largest allocation that shares a slab with others: three and a half of the allocator's pages. Those have 4 KB, and
+/// on Arm 64 KB.
+static SLAB_BYTES_MAX: LazyLock<usize> =
+    LazyLock::new(|| b"arenas.page\0".name().read().unwrap_or(4usize << 10) / 2 * 7);
 /// A step moves this many bytes, which takes about 0.1 ms. Looking at an allocation counts as `VISIT_BYTES` more.
 const STEP_BYTES: usize = if cfg!(test) { 2 << 10 } else { 128 << 10 };
 const VISIT_BYTES: usize = 128;
@@ -78,7 +82,7 @@ impl Cursor {
         if self.depth < self.path.len() {
             return false;
         }
-        let moves = (1..=SLAB_BYTES_MAX).contains(&bytes);
+        let moves = (1..=*SLAB_BYTES_MAX).contains(&bytes);
         self.spend(if moves { bytes } else { 0 });
         moves
     }
@@ -130,6 +134,14 @@ impl Relocate for () {
 mod tests {
     use super::*;
     use crate::collections::samples;
+
+    #[test]
+    fn all_allocations_in_slabs_are_moved() {
+        let classes: u32 = b"arenas.nbins\0".name().read().unwrap();
+        let largest: usize =
+            format!("arenas.bin.{}.size\0", classes - 1).as_bytes().name().read().unwrap();
+        assert_eq!(*SLAB_BYTES_MAX, largest);
+    }
 
     /// Counts how often it was moved.
     #[derive(Default)]

@@ -23,6 +23,11 @@ pub(super) fn memory_limit(root: &Path) -> Option<u64> {
             for file in files {
                 limits.extend(read(&format!("{mount}{group}/{file}")).trim().parse::<u64>());
             }
+            // Under v1, a container cannot see the ancestors of its cgroup, but this line has their lowest limit.
+            let statistics = read(&format!("{mount}{group}/memory.stat"));
+            let inherited =
+                statistics.lines().find_map(|it| it.strip_prefix("hierarchical_memory_limit "));
+            limits.extend(inherited.and_then(|it| it.parse::<u64>().ok()));
             path = group.rfind('/').map(|end| &group[..end]);
         }
     }
@@ -57,6 +62,18 @@ mod tests {
         assert_eq!(of("512", "256", "max"), Some(256));
         assert_eq!(of("128", "256", "max"), Some(128));
         assert_eq!(of("512", "256", "64"), Some(64));
+    }
+
+    #[test]
+    fn a_limit_above_a_container_counts_under_v1() {
+        let files = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712"),
+            (
+                "memory/memory.stat",
+                "cache 0\nhierarchical_memory_limit 1073741824\nhierarchical_memsw_limit 5",
+            ),
+        ];
+        assert_eq!(limit("9:memory:/ecs/task/container", &files), Some(1 << 30));
     }
 
     #[test]
