@@ -62,8 +62,9 @@ spec:
         prometheus.io/port: "9121"
         prometheus.io/scrape: "true"
     spec:
-      # A server hands its slots to the others first, or saves its keys if all stop.
-      terminationGracePeriodSeconds: 3600
+      # A server hands its slots to the others first, or saves its keys if all stop. While another server is down, it may
+      # serve on for a week.
+      terminationGracePeriodSeconds: 604800
       # The variables of Services would begin with LARDER_, like the variables of parameters.
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -92,6 +93,7 @@ spec:
           args:
             - --join=larder-0.larder-members,larder-1.larder-members,larder-2.larder-members
             - --replicas=1
+            - --stop-when-safe=yes
             - --cluster-key-file=/etc/larder/larder.key
             - --requirepass-file=/etc/larder/client.pass
             - "--appendonly=yes"

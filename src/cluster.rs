@@ -222,7 +222,7 @@ pub use status::leavers::Leavers;
 pub use status::roster::Roster;
 pub(crate) use status::service::JoinFailure;
 pub use status::service::{Change, Monitor, Service, Situation, Unreachable};
-pub(crate) use status::warnings::{Profile, Warning};
+pub(crate) use status::warnings::{HeldStop, Profile, Warning};
 pub(crate) use status::{ClusterView, Description, MERGE_ADVICE, Machine};
 pub use status::{MemberState, MemberStatus, Status};
 pub(crate) use table::ClusterTable;

@@ -27,6 +27,7 @@ mod plan;
 mod precedence;
 mod readiness;
 mod reload;
+mod safe_stop;
 mod sentinel;
 mod signals;
 mod snapshots;

@@ -33,7 +33,8 @@ disk:
   # Space for cold values at each server, such as 100gb (docs/disk.md). With standbys, the files take twice as much.
   # The volume above then also needs six times this size, for the append-only files. Empty means none.
   maxdisk: ""
-  # The source of the volume for these files, which need not outlast the pod. Empty means an emptyDir.
+  # The source of the volume for these files, which need not outlast the pod. Empty means an emptyDir, for which
+  # the pod requests ephemeral-storage.
   volume: {}
 
 tls:

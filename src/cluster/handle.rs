@@ -6,7 +6,7 @@ use super::lease::clock::now_ms;
 use super::lease::fences::Fences;
 use super::links::Links;
 use super::migration::imports::Imports;
-use super::outlook::{Outlook, Surroundings};
+use super::outlook::{Outlook, StopVerdict, Surroundings};
 use super::ports::{Port, Ports};
 use super::protocol::proof::Secret;
 use super::protocol::versions::{MEMBER_PROTOCOL, NegotiatedVersions};
@@ -229,6 +229,12 @@ impl ClusterHandle {
         self.fences.as_ref().is_some_and(|fences| fences.current().slots().has(slot))
     }
 
+    /// Returns whether this node may serve any slot now.
+    pub(crate) fn is_serving(&self) -> bool {
+        let fence = self.fences.as_ref().map(Fences::current);
+        fence.is_some_and(|fence| fence.holds(now_ms()) && !fence.slots().is_empty())
+    }
+
     /// Returns whether this node holds a lease now. False on coordinators.
     pub fn has_lease(&self) -> bool {
         self.fences.as_ref().is_some_and(|fences| fences.current().holds(now_ms()))
@@ -352,6 +358,11 @@ impl ClusterHandle {
     /// Returns what the cluster can do if the server of this coordinator and these nodes stops.
     pub(crate) fn outlook(&self, nodes: &[NodeId]) -> Outlook {
         self.survey(nodes, |it| it.outlook()).unwrap_or_default()
+    }
+
+    /// Returns whether that server may stop now; `None` if no leader has been heard.
+    pub(crate) fn stop_verdict(&self, nodes: &[NodeId]) -> Option<StopVerdict> {
+        self.survey(nodes, |it| it.stop_verdict())
     }
 
     /// Returns why a rolling update must not go on after the start of that server, if so.

@@ -5,7 +5,7 @@
 //! hands its keys over in vain still saves them, and one that saves without need has its standby take over.
 
 use super::status::machines::Register;
-use super::status::warnings::Profile;
+use super::status::warnings::{HeldStop, Profile};
 use super::status::{MemberState, MemberStatus, Status};
 use crate::cluster::authority::matching::{Market, Site};
 use crate::cluster::failover::pairs::Stream;
@@ -16,6 +16,9 @@ use std::collections::BTreeMap;
 /// Keys are handed over only if the other nodes have one part in so many more room than the keys take here.
 const MARGIN_PART: u64 = 8;
 
+/// A server that has been silent or unable to serve for so long is out of service. An election takes much less.
+pub(crate) const OUTAGE_MS: u64 = 10_000;
+
 /// What the rest of the cluster can do for a server that stops.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Outlook {
@@ -25,6 +28,19 @@ pub(crate) struct Outlook {
     pub(crate) expects_standby: bool,
     /// The owners that stay have free memory for the keys of those that stop.
     pub(crate) has_room: bool,
+}
+
+/// Whether a server that holds back its stop may stop.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum StopVerdict {
+    /// All servers that run are to stop.
+    AllStop,
+    /// The cluster can do without the server.
+    Safe,
+    /// The same, but another server is about to stop first.
+    Second,
+    /// The cluster needs the server, for this reason.
+    Needed(String),
 }
 
 /// The cluster, as one server knows it.
@@ -55,6 +71,56 @@ impl Surroundings<'_> {
             expects_standby: self.nodes.len() > 1 && self.staying().any(|it| self.has_spare(it)),
             has_room: needed.saturating_add(needed / MARGIN_PART) < free,
         }
+    }
+
+    pub(super) fn stop_verdict(&self) -> StopVerdict {
+        let held = |it: &MemberStatus| self.nodes_of(it).find_map(|(_, node)| node.held_stop);
+        // A server that is silent may only pause, as all seem to do during an election.
+        let may_run = |it: &MemberStatus| {
+            it.state == MemberState::Up || it.heard_ms.is_some_and(|ms| ms < OUTAGE_MS)
+        };
+        if self.others_not_ending().all(|it| held(it).is_some() || !may_run(it)) {
+            return StopVerdict::AllStop;
+        }
+        if let Some(why) = self.why_needed() {
+            return StopVerdict::Needed(why);
+        }
+        let goes_first =
+            |it: &MemberStatus| it.id < self.coordinator && held(it) == Some(HeldStop::Ready);
+        if self.staying().any(goes_first) { StopVerdict::Second } else { StopVerdict::Safe }
+    }
+
+    /// Returns what the stop of this server would cost the cluster now, if anything.
+    fn why_needed(&self) -> Option<String> {
+        let outlook = self.outlook();
+        if !outlook.keeps_majority {
+            return Some("the other servers would have no majority".to_owned());
+        }
+        let stays =
+            |id| self.is_up(id) && self.profiles.get(&id).is_some_and(|it| !it.pairing.is_ending);
+        let is_whole = self.table.members.values().all(|owner| stays(owner.id));
+        for (&number, owner) in &self.table.members {
+            let stream = self.table.stream(number).filter(|it| it.is_in_sync);
+            let standby = stream.map(|it| it.standby.id);
+            if !self.nodes.contains(&owner.id) {
+                if !stays(owner.id) && standby.is_some_and(|id| self.nodes.contains(&id)) {
+                    return Some(format!(
+                        "its standby has the only copy of the keys of {}",
+                        owner.address
+                    ));
+                }
+            // A full cluster without standbys could never be restarted, so its servers wait only for each other.
+            } else if !standby.is_some_and(stays)
+                && !outlook.has_room
+                && (self.nodes.len() > 1 || !is_whole)
+            {
+                return Some(
+                    "it has the only copy of its keys, and the other servers have no room for them"
+                        .to_owned(),
+                );
+            }
+        }
+        None
     }
 
     /// Returns why the stop of another server would not be as safe as before the restart of this one, if so.
@@ -140,9 +206,12 @@ impl Surroundings<'_> {
 
     /// Returns the coordinators of other processes that are up, and not stopping.
     fn staying(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.others_not_ending().filter(|it| it.state == MemberState::Up)
+    }
+
+    fn others_not_ending(&self) -> impl Iterator<Item = &MemberStatus> {
         self.status.members.iter().filter(|it| {
             it.role == Role::Coordinator
-                && it.state == MemberState::Up
                 && it.id != self.coordinator
                 && !self.nodes_of(it).any(|(_, node)| node.pairing.is_ending)
         })

@@ -194,6 +194,8 @@ table! {
     NotifyKeyspaceEvents: row("Monitoring", ("notify-keyspace-events", "CLASSES"), (Kind::Events, ""), (Scope::Node, Access::RunTime),
         "Classes of keyspace notifications to publish, such as KEA; none if empty\nAs in Redis: K publishes to __keyspace@DB__:KEY, E to __keyevent@DB__:EVENT. The other letters are classes of events: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, d documents and filters, x expired, e evicted, A all of these; n new keys, m misses, o overwritten keys, c changed types. As in Redis 8.8, S, T, I and V publish the fields of hashes to the __subkey channels."),
     TrackingTableMaxKeys: no_flag(Param { scope: Scope::Node, ..config("tracking-table-max-keys", Kind::Number { min: 0, max: i64::MAX }, "1000000") }),
+    StopWhenSafe: with(&[OfMachine], row("Cluster", ("stop-when-safe", "yes|no"), (Kind::Bool, "no"), (Scope::Coordinator, Access::RunTime),
+        "After SIGTERM, a server serves on until the cluster can do without it: yes or no\nFor tools that restart one server although another is down, as Kubernetes does. The server stops all the same if all running servers are told to, if it cannot serve for 10 seconds, or at a second signal.")),
     Aclfile: row("Security", ("aclfile", "FILE"), (Kind::Text, ""), (Scope::Server, Access::Start),
         "File with users, in lines such as `user app on >password ~app:* +@all`\nACL LOAD reads it again, and ACL SAVE replaces it. Unless the file defines the user `default`, that user has the password of --requirepass."),
     AcllogMaxLen: row("Security", ("acllog-max-len", "N"), (Kind::Number { min: 0, max: i64::MAX }, "128"), (Scope::Server, Access::RunTime),

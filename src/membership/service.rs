@@ -101,6 +101,7 @@ pub(super) fn profile(node: &NodeHandle, transfers: Transfers) -> Profile {
             limit => limit.saturating_sub(used_bytes),
         },
         tier_problem: store.tier.problem(),
+        held_stop: *server.process.held_stop.lock(),
         policy: store.budget.policy().name().to_owned(),
         has_password: server.has_password(),
         is_protected: is_loopback || server.config.is_yes(Setting::ProtectedMode),

@@ -5,10 +5,12 @@ use super::plan::Plan;
 use super::reload::{Reread, reload};
 use super::signals::{Signals, Woken};
 use super::systemd::Systemd;
-use super::{readiness, snapshots};
+use super::{readiness, safe_stop, snapshots};
 use crate::cluster::{ClusterHandle, stop};
+use crate::config::Setting;
 use crate::logging;
 use crate::server::{Running, Server};
+use crate::state::Phase;
 use std::pin::pin;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
@@ -18,6 +20,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 enum Event {
     Ready,
     NodesEnded,
+    /// A stop that was held back is safe now.
+    MayStop,
     Stopped,
 }
 
@@ -61,7 +65,8 @@ fn serve(
 ) -> bool {
     let (main, is_server) = (&running.server, plan.preset == Preset::Server);
     let mut ready = pin!(readiness::announce(plan, running));
-    let (mut is_ready, mut is_draining) = (false, false);
+    let mut may_stop = pin!(safe_stop::wait(main));
+    let (mut is_ready, mut is_held, mut is_draining) = (false, false, false);
     // Such a server may wait for other machines, which are started only after systemd has heard of this one.
     if is_server && !plan.join.is_empty() {
         systemd.started(main);
@@ -71,34 +76,51 @@ fn serve(
             tokio::select! {
                 () = &mut ready, if !is_ready => Event::Ready,
                 () = nodes_ended(main), if is_server && !is_draining => Event::NodesEnded,
+                () = &mut may_stop, if is_held && !is_draining => Event::MayStop,
                 () = main.stopped() => Event::Stopped,
             }
         });
         let cluster_stop = main.cluster_handle().and_then(|cluster| cluster.stop.phase());
         let has_failed = cluster_stop == Some(stop::Phase::Failed);
-        match woken {
+        let (cause, options) = match woken {
             Woken::By(Event::Ready) => {
                 is_ready = true;
                 systemd.started(main);
+                continue;
             }
             // After a stop of the cluster, the coordinator ends by itself.
             Woken::By(Event::NodesEnded) if cluster_stop.is_some() && !has_failed => {
-                is_draining = true
+                is_draining = true;
+                continue;
             }
             Woken::By(Event::NodesEnded | Event::Stopped) => return false,
-            Woken::Reload => reload(reread, main),
-            Woken::Stop { cause, options } => {
-                logging::unhush();
-                tracing::info!("{cause}: stopping");
-                snapshots::note_signal(main, options);
-                // After a failed save, the next signal tries once more.
-                let saves = (!is_draining || has_failed) && main.stop_with_nodes(is_draining);
-                if !saves && (is_draining || !main.leave()) {
-                    return is_draining;
-                }
-                is_draining = true;
+            Woken::Reload => {
+                reload(reread, main);
+                continue;
             }
+            Woken::Stop { options: Setting::ShutdownOnSigterm, .. }
+                if is_server
+                    && main.phase() != Phase::Loading
+                    && !is_held
+                    && !is_draining
+                    && main.config.is_yes(Setting::StopWhenSafe) =>
+            {
+                logging::unhush();
+                is_held = true;
+                continue;
+            }
+            Woken::By(Event::MayStop) => ("SIGTERM", Setting::ShutdownOnSigterm),
+            Woken::Stop { cause, options } => (cause, options),
+        };
+        logging::unhush();
+        tracing::info!("{cause}: stopping");
+        snapshots::note_signal(main, options);
+        // After a failed save, the next signal tries once more.
+        let saves = (!is_draining || has_failed) && main.stop_with_nodes(is_draining);
+        if !saves && (is_draining || !main.leave()) {
+            return is_draining;
         }
+        is_draining = true;
     }
 }
 

@@ -1,5 +1,6 @@
 //! What the members of a process share while they run. `lifecycle.rs` has the methods that look into the members.
 
+use crate::cluster::HeldStop;
 use crate::cluster::{ClusterId, set_skips_pauses};
 use crate::config::Precedence;
 use parking_lot::Mutex;
@@ -26,6 +27,8 @@ pub(crate) struct Process<M> {
     pub(crate) configuring: Mutex<()>,
     /// Why `/healthz` still holds a rolling update back after the start of a server.
     pub(crate) why_unprotected: Mutex<Option<String>>,
+    /// What the nodes of a server tell the other servers while it holds back a stop.
+    pub(crate) held_stop: Mutex<Option<HeldStop>>,
     /// A node also knows the clients of its local coordinator by their ids, so no two members may use the same.
     pub(super) last_client_id: Arc<AtomicU64>,
     is_alone: AtomicBool,
@@ -47,6 +50,7 @@ impl<M> Process<M> {
             precedence: OnceLock::new(),
             configuring: Mutex::default(),
             why_unprotected: Mutex::default(),
+            held_stop: Mutex::default(),
             last_client_id: Arc::default(),
             is_alone: AtomicBool::new(false),
             is_loading: AtomicBool::new(is_server),

@@ -1,6 +1,6 @@
 """chart.py BINARY: installs the chart and the manifests into a real API server of Kubernetes, and runs their pods.
 
-There is no kubelet. Each pod that the API server has accepted runs as a process, as in containers.py.
+There is no real kubelet. Each pod that the API server has accepted runs as a process, as in containers.py.
 """
 
 import json
@@ -11,10 +11,11 @@ import subprocess
 import time
 
 import yaml
-from containers import ENTRYPOINT, SECRETS, Container, check_cluster, hosts, main, publish_hosts, volume
+from containers import ENTRYPOINT, KEYS, SECRETS, Container, check_cluster, hosts, main, publish_hosts, volume
+from kubelet import Kubelet
 from machine import DEPLOY, WORK, eventually, run
 
-TOOLS = {name: shutil.which(name) for name in ("helm", "kubectl", "kube-apiserver", "etcd")}
+TOOLS = {name: shutil.which(name) for name in ("helm", "kubectl", "kube-apiserver", "kube-controller-manager", "etcd")}
 CHART, TLS, API_HOST = DEPLOY / "chart", WORK / "tls", "10.88.0.1"
 ZONE = "topology.kubernetes.io/zone"
 
@@ -119,7 +120,7 @@ def check_templates():
     assert run(DEPLOY / "render") == (DEPLOY / "kubernetes.yml").read_text().strip(), "run deploy/render"
     assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == run("larder", "--version").split()[1]
     run("helm", "lint", "--strict", CHART)
-    others = "tls.authClients=true", "service.nodePort=30000", "storage.size="
+    others = "tls.authClients=true", "service.nodePort=30000", "storage.size=", "disk.maxdisk=much"
     for mistake in "replicas=3", "servers=2", "servers=null", "backup.keep=null", "settings.port=7000", *others:
         named = re.split("[.=]", mistake)[-2]
         done = subprocess.run(["helm", "template", CHART, "--set", mistake], capture_output=True, text=True)
@@ -128,6 +129,10 @@ def check_templates():
     specs = {one["kind"]: one.get("spec") for one in yaml.safe_load_all(rendered)}
     assert specs["PrometheusRule"] == yaml.safe_load((DEPLOY / "alerts.yml").read_text()), "copy alerts.yml into the chart"
     assert specs["PodMonitor"]["selector"] == specs["StatefulSet"]["selector"]
+    for values, storage in [("1.5gb", "3072Mi"), ("100mb,servers=1", "100Mi"), ("1gb,disk.volume.hostPath.path=/ssd", None)]:
+        objects = yaml.safe_load_all(run("helm", "template", CHART, "--set", f"disk.maxdisk={values}"))
+        pod = next(one for one in objects if one["kind"] == "StatefulSet")["spec"]["template"]["spec"]
+        assert pod["containers"][0]["resources"]["requests"].get("ephemeral-storage") == storage, values
     login = specs["PodMonitor"]["podMetricsEndpoints"][0]["basicAuth"]
     assert login == {key: {"name": "viewer", "key": key} for key in ("username", "password")}
 
@@ -338,5 +343,44 @@ def check_options():
     assert "has no label" in (WORK / "unlabelled.cache.svc.log").read_text()
 
 
+def check_rollout():
+    print("Chart: with the real controllers, a rollout waits while a pod is down, and the release can be uninstalled")
+    kubectl("label", "node", "machine-0", f"{ZONE}=zone-0")
+    controllers = "statefulset-controller,garbage-collector-controller,serviceaccount-controller"
+    run("sh", "-c", f"kube-controller-manager --kubeconfig .kube/config --controllers {controllers} --leader-elect=false "
+        "--secure-port 0 >controllers.out 2>&1 &")
+    kubelet = Kubelet("rolled", kubectl, container_of)
+
+    def is_rolled_out():
+        stateful = get("statefulset", "rolled")
+        status = stateful["status"]
+        counts = [status.get(name) for name in ("updatedReplicas", "availableReplicas")]
+        return status.get("observedGeneration") == stateful["metadata"]["generation"] and counts == [3, 3]
+
+    def check_service():
+        assert kubelet.serving(), "no pod is ready"
+        assert kubelet.serving()[0].ask("mget", *KEYS).split() == KEYS
+
+    login = install("rolled", "secret: larder")
+    kubelet.run_until(is_rolled_out, 120)
+    wait_safe(kubelet.serving()[0], login)
+    kubelet.serving()[0].store_keys()
+    kubelet.break_pod("rolled-0")
+    kubelet.run_until(lambda: len(kubelet.serving()) == 2, 30)
+    kubelet.serving()[0].check_keys()
+    install("rolled", "secret: larder\npodAnnotations: {changed: once}")
+    kubelet.run_until(lambda: kubelet.pods["rolled-2"].is_terminating, 60, check_service)
+    end = time.monotonic() + 15
+    kubelet.run_until(lambda: time.monotonic() > end, 60, check_service)
+    assert not kubelet.exit_codes
+    kubectl("delete", "pod", "rolled-0", "--wait=false")
+    kubelet.run_until(is_rolled_out, 240, check_service)
+
+    kubelet.break_pod("rolled-0")
+    run("helm", "uninstall", "--namespace", "cache", "rolled")
+    kubelet.run_until(lambda: not kubelet.pods, 60)
+    assert kubelet.exit_codes == [0] * 4
+
+
 main(start_api_server, check_templates, check_manifests, check_growth, check_guard, check_openshift_with_ipv6, check_values,
-     check_options)
+     check_options, check_rollout)

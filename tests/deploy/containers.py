@@ -11,6 +11,7 @@ import shlex
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -26,7 +27,8 @@ hosts, numbers = {"localhost": "127.0.0.1"}, itertools.count(2)
 
 
 def volume(name):
-    path = WORK / "volumes" / name
+    # WORK is a tmpfs, which maxdisk refuses.
+    path = Path("/var/volumes") / name
     path.mkdir(parents=True, exist_ok=True)
     run("chown", IMAGE["USER"], path)
     return path
@@ -190,7 +192,12 @@ def check_cluster(title, servers):
 
     print(f"{title}: they stop one after the other")
     for server in reversed(servers):
-        server.stop()
+        server.process.terminate()
+        # With stop-when-safe, the second server waits until the third is told to stop.
+        with suppress(subprocess.TimeoutExpired):
+            server.process.wait(5 if "--stop-when-safe=yes" in server.command else 90)
+    for server in servers:
+        server.wait_ended()
     come_back(servers)
 
     print(f"{title}: all are killed")

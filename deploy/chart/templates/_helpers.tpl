@@ -9,6 +9,16 @@
 {{- if kindIs "bool" . }}{{ ternary "yes" "no" . }}{{ else if kindIs "float64" . }}{{ int64 . }}{{ else }}{{ . }}{{ end }}
 {{- end }}
 
+{{/* A size such as 1.5gb in MiB, rounded up. */}}
+{{- define "larder.megabytes" -}}
+{{- $size := include "larder.value" . | lower }}
+{{- if not (regexMatch "^[0-9]+([.][0-9]+)? *([kmgt]i?)?b?$" $size) }}
+{{- fail (printf "disk.maxdisk: %s is no size such as 100gb" $size) }}
+{{- end }}
+{{- $unit := get (dict "" 1 "k" 1024 "m" 1048576 "g" 1073741824 "t" 1099511627776) (regexFind "[kmgt]" $size) }}
+{{- divf (mulf (regexFind "^[0-9.]+" $size) $unit) 1048576 | ceil | int64 }}
+{{- end }}
+
 {{/* The labels and annotations of an object, with the common ones. Takes root, labels, annotations, and indent if not 2. */}}
 {{- define "larder.metadata" -}}
 {{- with merge dict (.labels | default dict) (.root.Values.commonLabels | default dict) }}

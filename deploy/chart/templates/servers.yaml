@@ -22,8 +22,9 @@ spec:
       {{- $annotations := merge dict (.Values.podAnnotations | default dict) (ternary dict $scrape .Values.monitoring.podMonitor) }}
       {{- include "larder.metadata" (dict "root" . "labels" $labels "annotations" $annotations "indent" 6) }}
     spec:
-      # A server hands its slots to the others first, or saves its keys if all stop.
-      terminationGracePeriodSeconds: 3600
+      # A server hands its slots to the others first, or saves its keys if all stop. While another server is down, it may
+      # serve on for a week.
+      terminationGracePeriodSeconds: 604800
       {{- include "larder.pod" (dict "root" .) | nindent 6 }}
       {{- with .Values.affinity }}
       affinity: {{ toJson . }}
@@ -68,6 +69,10 @@ spec:
             {{- /* Only the first three, so that adding a fourth server restarts no other. */}}
             - --join={{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}-members{{ end }}
             - --replicas={{ ternary 1 0 .Values.standbys }}
+            {{- /* With the policy Parallel, a rollout deletes a pod although one with a lower number is down. */}}
+            {{- if not (hasKey .Values.settings "stop-when-safe") }}
+            - --stop-when-safe=yes
+            {{- end }}
             {{- end }}
             - --cluster-key-file=/etc/larder/larder.key
             - --requirepass-file=/etc/larder/client.pass
@@ -123,8 +128,15 @@ spec:
             timeoutSeconds: 8
             failureThreshold: 6
           # The memory limit sets the default maxmemory, too.
+          {{- $resources := deepCopy .Values.resources }}
+          {{- if and $disk.maxdisk (not $disk.volume) }}
+          {{- /* Otherwise the pod could get a machine without room for the emptyDir, and would be the first to be evicted. */}}
+          {{- $copies := and (gt $servers 1) .Values.standbys | ternary 2 1 }}
+          {{- $storage := printf "%dMi" (include "larder.megabytes" $disk.maxdisk | mul $copies) }}
+          {{- $resources = merge $resources (dict "requests" (dict "ephemeral-storage" $storage)) }}
+          {{- end }}
           resources:
-            {{- toYaml .Values.resources | nindent 12 }}
+            {{- toYaml $resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /data}
             {{- if $disk.maxdisk }}

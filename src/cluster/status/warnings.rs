@@ -40,6 +40,18 @@ pub(crate) struct Profile {
     /// What is wrong with its disk tier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tier_problem: Option<String>,
+    /// Set while its server holds back a stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) held_stop: Option<HeldStop>,
+}
+
+/// The state of a server that was told to stop, and waits until that is safe (`process/safe_stop.rs`).
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum HeldStop {
+    /// The cluster needs the server.
+    Needed,
+    /// The server is about to stop, unless another one is too.
+    Ready,
 }
 
 /// A warning.
