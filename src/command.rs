@@ -5,6 +5,7 @@ mod admin;
 mod arguments;
 mod clients;
 mod cluster;
+pub(crate) mod cold;
 mod columns;
 mod compat;
 pub(crate) mod confinement;
@@ -44,9 +45,10 @@ mod walk;
 pub(crate) use crate::glob::{Pattern as GlobPattern, matches as glob_matches};
 pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
 pub(crate) use admin::config::{
-    adopt_setting, changes as config_changes, is_own as is_own_parameter, reconfigure,
-    reconfigure_process,
+    adopt_setting, changes as config_changes, check_room, is_own as is_own_parameter,
+    protects_keys, reconfigure, reconfigure_process,
 };
+pub(crate) use admin::intake::note_import;
 pub(crate) use admin::latency::no_samples;
 pub(crate) use admin::leaving::{Memory, needs_authority, remove_node};
 pub(crate) use admin::metadata::{NOT_UPGRADED, Undo, check_features, edit as metadata_edit};

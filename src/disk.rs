@@ -13,6 +13,6 @@ mod status;
 mod tests;
 
 pub(crate) use files::{Directory, Files};
-pub(crate) use reads::{Patience, Read, Readers, Source};
+pub(crate) use reads::{DUE_BYTES_MAX, Decoding, Patience, Read, Readers, Source};
 pub(crate) use segment::{Extent, Record, Segment};
 pub(crate) use status::Status;

@@ -27,7 +27,9 @@ mod write;
 
 pub use compat::{Decoded, decode, encode, encode_whole};
 pub use limits::Limits;
-pub(crate) use portions::{Assembly, Portions, append_part, append_shifted, with_shifted_fields};
+pub(crate) use portions::{
+    Assembly, ON_DISK, Portions, append_part, append_shifted, with_shifted_fields,
+};
 #[cfg(any(test, fuzzing))]
 pub use rdb::decode_file;
 pub(crate) use read::Refusal;
@@ -37,6 +39,7 @@ pub(crate) use streams::StreamFormat;
 pub(crate) use frozen::Frozen;
 
 use crate::collections::Collection;
+pub(crate) use crate::store::OwnedValue;
 use crate::store::{AnyObject, ValueRef};
 use bytes::Bytes;
 use crc::{CRC_64_REDIS, Crc, Table};
@@ -59,28 +62,6 @@ const VERSIONS_VALKEY: [u16; 2] = [80, 81];
 const LIBRARIES_BYTES_MAX: usize = 64 << 20;
 
 static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
-
-/// A value of any type that owns its memory.
-pub(crate) enum OwnedValue {
-    Str(Bytes),
-    Object(AnyObject),
-}
-
-impl OwnedValue {
-    pub(crate) fn value(&self) -> ValueRef<'_> {
-        match self {
-            OwnedValue::Str(string) => ValueRef::Str(string.into()),
-            OwnedValue::Object(object) => object.value(),
-        }
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        match self {
-            OwnedValue::Str(bytes) => bytes.len(),
-            OwnedValue::Object(object) => object.heap_bytes(),
-        }
-    }
-}
 
 fn encode_plain(value: ValueRef<'_>) -> Vec<u8> {
     let mut out = Vec::new();

@@ -53,6 +53,12 @@ pub(crate) enum Feature {
     DiskTier,
     /// All nodes know the policy `volatile-strings-lru`, and mark counters.
     LastingKeys,
+    /// Standbys learn of an import, which thus outlasts a failover.
+    InheritedImports,
+    /// A coordinator can ask for the copies of only those keys whose values are in memory.
+    ResidentCopies,
+    /// Nodes answer whether their keys would fit under a setting.
+    RoomChecks,
 }
 
 impl Feature {
@@ -68,7 +74,7 @@ impl Feature {
             Batches | MessageBacklogs | RecordedUses => 4,
             StagedQueries | FieldsNamedLikeOptions | Exemptions | ReleasedEntries => 4,
             DiskTier => 4,
-            LastingKeys => 5,
+            LastingKeys | InheritedImports | ResidentCopies | RoomChecks => 5,
         }
     }
 

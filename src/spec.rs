@@ -473,6 +473,19 @@ impl Spec {
 
     /// Returns the keys whose values a request reads or changes in place.
     pub(crate) fn opened_keys<'a>(&'a self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
+        self.keys_opened_if(args, |_| true)
+    }
+
+    /// Returns the keys whose values a request changes in place.
+    pub(crate) fn changed_keys<'a>(&'a self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> {
+        self.keys_opened_if(args, |touch| self.has(flag::WRITE) && !touch.flags.contains(&"RO"))
+    }
+
+    fn keys_opened_if<'a>(
+        &'a self,
+        args: Args<'a>,
+        is_wanted: impl Fn(&Touch) -> bool,
+    ) -> impl Iterator<Item = &'a [u8]> {
         let compares = move || {
             let mut options = usize::from(self.arity.unsigned_abs())..args.len();
             options
@@ -483,8 +496,8 @@ impl Spec {
                 && !(touch.option.is_some() && compares())
         };
         let ranges = self.keys.ranges.iter().enumerate().filter(move |(number, _)| {
-            !self.has(flag::NO_VALUE)
-                && !self.touches.get(*number).or(self.touches.first()).is_some_and(replaces)
+            let touch = self.touches.get(*number).or(self.touches.first());
+            !self.has(flag::NO_VALUE) && touch.is_none_or(|it| is_wanted(it) && !replaces(it))
         });
         ranges
             .flat_map(move |(_, &range)| self.keys.positions_in(range, args))

@@ -56,7 +56,7 @@ pub use compat::*;
 pub(crate) use completions::AWAITS_LEASE;
 pub(crate) use durability::log::{Log, LogFailure, LogStatus};
 pub(crate) use durability::saves::{AtStop, SaveStatus, Saved};
-pub(crate) use intake::{Arriving, NO_INTAKE};
+pub(crate) use intake::{Arriving, NO_INTAKE, Terms as ImportTerms, split_token};
 pub use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, PARKED, RELAY, RESUMED, TAKES_LATE_REPLIES, TRACKING_LINK};
 pub(crate) use lifecycle::{LOADING, Phase};

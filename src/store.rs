@@ -36,6 +36,7 @@ mod meta;
 mod moment;
 mod names;
 mod object;
+mod owned;
 mod partition;
 mod pool;
 mod reaper;
@@ -59,7 +60,7 @@ mod wheel;
 pub use access::{Access, Expiry, View};
 pub(crate) use access::{KeyView, LazyValue, Outline};
 pub use budget::Budget;
-pub(crate) use cold_value::ColdValue;
+pub(crate) use cold_value::{ColdValue, ObjectFormat, Opened, Read};
 pub use compat::*;
 pub(crate) use compression::codec::Compressed;
 pub(crate) use compression::{Compression, Insistence, VALUE_BYTES};
@@ -83,12 +84,14 @@ pub(crate) use large::allocated;
 pub(crate) use moment::Moment;
 pub(crate) use names::{Affected, Bulk, Names};
 pub(crate) use object::AnyObject;
+pub(crate) use owned::OwnedValue;
 pub use partition::{DATABASES, SHARDS};
 pub(crate) use partition::{DATABASES_MAX, DbSet, databases};
 use shard::Common;
 pub use shard::{DbStats, PrefetchStage, Shard, ShardStats};
 pub(crate) use shard::{Former, Preserver};
 pub use sweep::{ScanCursor, Sweep};
+pub(crate) use tier::reading::{Reading, ScriptNeeds, Steps};
 pub(crate) use tier::room::Occupancy;
 pub(crate) use tier::{Tier, TierCounters, TierSettings};
 pub(crate) use usage::queues::EvictedQueue;
@@ -142,6 +145,7 @@ pub struct Store {
     pub(crate) scanned: cursors::Scanned,
     pub(crate) compression: Arc<Compression>,
     pub(crate) tier: Arc<Tier>,
+    lent: Lent,
     /// The workers that wait for a shard.
     pub waits: Waits,
     /// The memory limit, the memory in use, and the eviction policy.
@@ -150,6 +154,14 @@ pub struct Store {
     pub usage: Arc<Usage>,
     /// Notifications about keys.
     pub events: Arc<Events>,
+}
+
+/// The shards that a request lends to the thread of the disk tier: see `tier/lending.rs`.
+#[derive(Default)]
+struct Lent {
+    shards: [Mutex<Option<Box<Shard>>>; SHARDS],
+    /// The number of requests that wait with their shards lent.
+    lenders: std::sync::atomic::AtomicUsize,
 }
 
 impl Store {
@@ -203,6 +215,7 @@ impl Store {
             scanned: cursors::Scanned::new(),
             compression,
             tier,
+            lent: Default::default(),
             waits,
             budget,
             usage,

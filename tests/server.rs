@@ -16,7 +16,9 @@ mod failing_disks;
 mod failovers;
 mod files;
 mod growth;
+mod held_stops;
 mod image;
+mod imports;
 mod lasting;
 mod lifecycle;
 mod machines;
@@ -85,9 +87,18 @@ impl Starting {
 
 impl Site {
     fn new() -> Site {
+        Site::at(tempfile::tempdir().unwrap())
+    }
+
+    /// Returns a site whose servers can have a `maxdisk`.
+    fn on_disk() -> Site {
+        Site::at(crate::util::directory_on_disk())
+    }
+
+    fn at(directory: tempfile::TempDir) -> Site {
         let [high, low] = free_port().to_be_bytes();
         let site = Site {
-            directory: tempfile::tempdir().unwrap(),
+            directory,
             network: format!("127.{high}.{low}"),
             program: crate::util::program(),
             environment: Vec::new(),

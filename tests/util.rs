@@ -93,7 +93,7 @@ impl Server {
 
     /// Has `start` start a server whose values go to disk at once.
     pub fn cold(start: fn(&[&str]) -> Server) -> Server {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = directory_on_disk();
         let path = directory.path().to_str().unwrap();
         let flags = "--maxdisk 4gb --disk-at-once yes --maxmemory-policy allkeys-lru".split(' ');
         let mut server = start(&Vec::from_iter(["--disk-dir", path].into_iter().chain(flags)));
@@ -473,4 +473,9 @@ pub fn wait_ok<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Returns a temporary directory that is not in memory, as the usual ones may be.
+pub fn directory_on_disk() -> tempfile::TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }

@@ -4,13 +4,16 @@
 //! much memory it needs: a [`Header`], then the value as a single part (`dump/portions.rs`).
 
 use super::admin::larder::number;
+use super::cold::fetches_cold;
 use super::row::Context;
 use crate::collections::Collection;
 use crate::dump::{Assembly, Limits, OwnedValue, append_shifted};
 use crate::resp::{Args, Error, Reply};
 use crate::state::Server;
 use crate::stats::clock::{SHIFT_MIN_MS, shifted, stepped_ms};
-use crate::store::{Access, Expiry, Form, KeyView, Keyspace, Leaves, ValueRef};
+use crate::store::{
+    Access, Expiry, Form, KeyView, Keyspace, LazyValue, Leaves, ValueRef, ValueType,
+};
 use bytes::{Buf, BufMut, Bytes};
 
 const DAMAGED: Error = Error::new("ERR Bad data format");
@@ -78,7 +81,8 @@ fn element(value: ValueRef<'_>, what: &[u8], name: &[u8], now: u64) -> Option<By
 }
 
 /// `LARDER FETCH key bytes what [name]`. Replies with null if the key does not exist. Otherwise with its type, the size
-/// of what was asked for, and that itself: null if it is missing, or larger than `bytes`.
+/// of what was asked for, and that itself: null if it is missing, or larger than `bytes`. RESIDENT is the same as KEY, but
+/// leaves out a value that is on disk.
 pub(super) fn fetch(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -88,29 +92,44 @@ pub(super) fn fetch(
     // Only what the client's command reads counts as a hit or a miss.
     let access = match (&what[..], args.len()) {
         (b"VALUE" | b"STRING", 5) | (b"FIELD", 6) => Access::Read,
-        (b"KEY" | b"TYPE" | b"LEFT" | b"RIGHT", 5) | (b"MEMBER", 6) => Access::Measure,
+        (b"KEY" | b"RESIDENT" | b"TYPE" | b"LEFT" | b"RIGHT", 5) | (b"MEMBER", 6) => {
+            Access::Measure
+        }
         _ => return Err(Error::SYNTAX),
     };
+    if !fetches_cold(args)
+        && cx.keyspace.store().is_some_and(|store| store.tier.is_in_use())
+        && let Some(outline) = cx.keyspace.outline(args.at(2), access)
+        && matches!(outline.value, LazyValue::Cold(_))
+    {
+        let bytes = if what == b"TYPE" { 0 } else { outline.charged };
+        describe(reply, outline.value.kind(), bytes, None);
+        return Ok(());
+    }
     let Some(view) = cx.keyspace.inspect(args.at(2), access) else {
         reply.null();
         return Ok(());
     };
     let fits = |bytes: usize| bytes as u64 <= bytes_max;
-    let (bytes, content) = if matches!(&what[..], b"VALUE" | b"KEY") {
-        let frequency = view.frequency.filter(|_| what == b"KEY");
+    let (bytes, content) = if matches!(&what[..], b"VALUE" | b"KEY" | b"RESIDENT") {
+        let frequency = view.frequency.filter(|_| what != b"VALUE");
         (view.charged, fits(view.charged).then(|| pack(&view, frequency, now)))
     } else {
         let found = element(view.value, &what, args.get(5).unwrap_or_default(), now);
         (found.as_ref().map_or(0, Bytes::len), found.filter(|found| fits(found.len())))
     };
+    describe(reply, view.value.kind(), bytes, content);
+    Ok(())
+}
+
+fn describe(reply: &mut Reply<'_>, kind: ValueType, bytes: usize, content: Option<Bytes>) {
     reply.array(3);
-    reply.simple(view.value.kind().name());
+    reply.simple(kind.name());
     reply.int(bytes as i64);
     match content {
         Some(content) => reply.bulk_shared(&content),
         None => reply.null(),
     }
-    Ok(())
 }
 
 /// `LARDER PUT key parcel`.

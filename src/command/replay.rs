@@ -4,13 +4,14 @@ use super::executor::{Actor, only_key};
 use super::index::Index;
 use super::room::make_room;
 use super::row::Context;
-use crate::disk::{Patience, Read};
+use crate::disk::Patience;
 use crate::journal::{Applied, Damaged, Edit, Key, Receiver, Record, Records};
 use crate::resp::{ArgsBuf, Error, Output, Proto, Reply};
 use crate::slot::Rules;
 use crate::spec::flag;
 use crate::state::{Client, Server, Session};
 use crate::stats::now_us;
+use crate::store::Read;
 use crate::store::{Busy, Keyspace, PrefetchStage, Store};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -106,6 +107,8 @@ pub(super) fn apply(
                 execute(index, &mut Context::new(server, session, keyspace), key, edit)
             })?;
             keyspace.release();
+            // A short block may change many cold values.
+            keyspace.await_disk(0);
             if matches!(scope, Scope::Slots(_)) {
                 receiver.evicted += std::mem::take(&mut keyspace.evicted);
             }

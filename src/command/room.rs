@@ -97,7 +97,7 @@ pub(crate) fn bound_of(keyspace: &mut Keyspace<'_>, spec: &Spec, args: Args<'_>)
 }
 
 /// Returns what a write leaves under its keys. Commands that replace a key by any value, such as RESTORE, check by themselves.
-fn leaves(spec: &Spec) -> Leaves {
+pub(super) fn leaves(spec: &Spec) -> Leaves {
     let sets = matches!(spec.group, Group::String | Group::Bitmap | Group::Generic);
     if sets && !spec.has(flag::IN_PLACE) && !spec.has(flag::EXTENSION) {
         Leaves::Cached

@@ -19,6 +19,7 @@ pub(super) mod sets;
 pub(super) mod sort;
 pub(super) mod streams;
 pub(super) mod strings;
+mod together;
 pub(super) mod zset_algebra;
 pub(super) mod zset_ranges;
 pub(super) mod zsets;

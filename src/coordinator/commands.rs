@@ -515,6 +515,10 @@ impl Service for Coordinator {
         Ok(())
     }
 
+    fn check_settings(&self, call: &mut Call<'_>, args: Args<'_>) -> Option<Outcome> {
+        self.ask_for_room(call, args)
+    }
+
     fn may_reply(&self, (): &()) -> bool {
         true
     }

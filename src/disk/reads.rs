@@ -1,16 +1,17 @@
-//! Reads values on a pool of threads. All who want the same record share one read.
+//! Reads values, of the type `V`, on a pool of threads. All who want the same record share one read.
 //!
-//! Whoever waits for a read gives up when that read has run for too long, or when no read at all has ended for as long.
-//! Time in the queue of a busy disk does not count. Waiting is counted in ticks, so a pause of the process counts as one.
+//! Whoever waits for a read gives up when that read has made no progress for too long, or when no read at all has made
+//! any for as long. Time in the queue of a busy disk does not count. Waiting is counted in ticks, so a pause of the process
+//! counts as one.
 
 use super::segment::{Buffer, Extent, Segment};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 /// So many reads run at a time. An SSD needs that many to reach its rate.
 const THREADS_MAX: usize = 32;
@@ -21,8 +22,12 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 /// A thread keeps a buffer of up to this size between reads.
 const KEPT_BYTES: usize = 64 << 10;
 
-/// While all reads hold so many bytes, no value is read before its request is due.
-const HELD_BYTES_MAX: usize = 32 << 20;
+/// The values that are being read for requests which are due take at most so many bytes, or are a single larger one.
+pub(crate) const DUE_BYTES_MAX: usize = 16 << 20;
+
+/// A value is read before its request is due, or kept while that waits for something else, only as long as all reads
+/// together hold at most so many bytes.
+const AHEAD_BYTES_MAX: usize = 16 << 20;
 
 const TICK_MS: u64 = 10;
 const TICK: Duration = Duration::from_millis(TICK_MS);
@@ -42,9 +47,19 @@ impl Patience {
 
 /// A segment, and the threads that read it.
 #[derive(Clone)]
-pub(crate) struct Source {
+pub(crate) struct Source<V> {
     pub(crate) segment: Arc<Segment>,
-    pub(crate) readers: Arc<Readers>,
+    pub(crate) readers: Arc<Readers<V>>,
+}
+
+/// How the bytes in a record become a value.
+pub(crate) struct Decoding<V> {
+    /// The length of the bytes without compression.
+    pub(crate) len: usize,
+    /// The memory that the value takes.
+    pub(crate) bytes: usize,
+    /// Gets the bytes and `len`. If it takes long, it calls its last argument now and then.
+    pub(crate) decode: fn(Vec<u8>, usize, &dyn Fn()) -> Option<V>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -53,36 +68,57 @@ struct Address {
     offset: u32,
 }
 
-#[derive(Default)]
-struct Pool {
-    /// The reads that somebody holds, whether or not they have ended.
-    known: HashMap<Address, Weak<Read>>,
-    queue: VecDeque<Weak<Read>>,
-    threads: usize,
-    idle: usize,
+impl Address {
+    fn of(segment: &Segment, extent: Extent) -> Self {
+        Address { segment: segment.number, offset: extent.offset }
+    }
 }
 
-#[derive(Default)]
-pub(crate) struct Readers {
-    pool: Mutex<Pool>,
+struct Pool<V> {
+    /// The reads that somebody holds, whether or not they have ended.
+    known: HashMap<Address, Weak<Read<V>>>,
+    queue: VecDeque<Weak<Read<V>>>,
+    threads: usize,
+    idle: usize,
+    /// A thread has been woken or started, and has not looked at the queue yet.
+    is_waking: bool,
+}
+
+pub(crate) struct Readers<V> {
+    pool: Mutex<Pool<V>>,
     wanted: Condvar,
-    ended: AtomicU64,
-    /// The size of the records of all reads that somebody holds.
+    /// Counts the reads that have ended, and the pieces of long ones.
+    progress: AtomicU64,
+    /// Has a permit for each byte of [`DUE_BYTES_MAX`].
+    turns: Semaphore,
+    /// The size of the values of all reads that somebody holds.
     held_bytes: AtomicUsize,
-    /// The longest that somebody has waited since a read has last ended.
+    /// The longest that somebody has waited since the last progress.
     stalled_ms: AtomicU64,
     /// Gets the time from asking for each value until it is there. It is called by one thread at a time.
     pub(crate) observer: OnceLock<Box<dyn Fn(Duration) + Send + Sync>>,
 }
 
+impl<V> Default for Readers<V> {
+    fn default() -> Self {
+        let (known, queue) = Default::default();
+        let pool = Mutex::new(Pool { known, queue, threads: 0, idle: 0, is_waking: false });
+        let (wanted, progress, held_bytes, stalled_ms, observer) = Default::default();
+        let turns = Semaphore::new(DUE_BYTES_MAX);
+        Readers { pool, wanted, progress, turns, held_bytes, stalled_ms, observer }
+    }
+}
+
 /// The read of one value. It keeps the value in memory until it is dropped.
-pub(crate) struct Read {
-    source: Source,
+pub(crate) struct Read<V> {
+    source: Source<V>,
     extent: Extent,
+    decoding: Decoding<V>,
     asked: Instant,
-    is_running: AtomicBool,
+    /// 0 while the read is in the queue. Then it counts the pieces.
+    progress: AtomicU64,
     /// `None` if the value is unreadable.
-    value: OnceLock<Option<Vec<u8>>>,
+    value: OnceLock<Option<V>>,
     lock: Mutex<()>,
     for_threads: Condvar,
     for_tasks: Notify,
@@ -91,26 +127,41 @@ pub(crate) struct Read {
 /// How long somebody has waited for a read.
 struct Waited {
     patience: Patience,
-    ended: u64,
+    /// The progress of all reads, and for how long that has not changed.
+    of_all: u64,
     silent_ms: u64,
+    /// The same for this read, once it runs.
+    own: u64,
     running_ms: u64,
 }
 
-impl Source {
+impl<V: Send + Sync + 'static> Source<V> {
+    /// Returns the read of a record, if somebody holds one.
+    pub(crate) fn known_read(&self, extent: Extent) -> Option<Arc<Read<V>>> {
+        self.readers.pool.lock().known.get(&Address::of(&self.segment, extent))?.upgrade()
+    }
+
     /// Returns the read of a record, which begins unless somebody else holds it. An `urgent` one passes the queue.
-    pub(crate) fn read(&self, extent: Extent, is_urgent: bool) -> Arc<Read> {
-        let (readers, address) = (&self.readers, self.address(extent));
+    pub(crate) fn read(
+        &self,
+        extent: Extent,
+        decoding: Decoding<V>,
+        is_urgent: bool,
+    ) -> Arc<Read<V>> {
+        let (readers, address) = (&self.readers, Address::of(&self.segment, extent));
         let mut pool = readers.pool.lock();
         if let Some(known) = pool.known.get(&address).and_then(Weak::upgrade) {
             return known;
         }
-        let (is_running, value, lock, for_threads, for_tasks) = Default::default();
-        let (source, asked) = (self.clone(), Instant::now());
+        let (progress, value, lock, for_threads, for_tasks) = Default::default();
+        let (source, asked) =
+            (Source { segment: self.segment.clone(), readers: readers.clone() }, Instant::now());
         let read = Arc::new(Read {
             source,
             extent,
+            decoding,
             asked,
-            is_running,
+            progress,
             value,
             lock,
             for_threads,
@@ -127,59 +178,70 @@ impl Source {
         } else {
             pool.queue.push_back(Arc::downgrade(&read));
         }
-        let needs_thread = pool.queue.len() > pool.idle && pool.threads < THREADS_MAX;
-        pool.threads += usize::from(needs_thread);
-        drop(pool);
-        readers.wanted.notify_one();
-        if needs_thread {
-            let (own, thread) =
-                (readers.clone(), std::thread::Builder::new().name("disk reader".to_owned()));
-            if let Err(error) = thread.spawn(move || own.work()) {
-                readers.pool.lock().threads -= 1;
-                self.segment
-                    .status
-                    .note(format!("cannot start a thread that reads cold values: {error}"));
-            }
-        }
+        readers.wake_next(pool, &self.segment);
         read
-    }
-
-    fn address(&self, extent: Extent) -> Address {
-        Address { segment: self.segment.number, offset: extent.offset }
     }
 }
 
-impl Readers {
+impl<V: Send + Sync + 'static> Readers<V> {
     /// Returns whether reads have been waited for in vain for so long.
     pub(crate) fn is_stalled(&self, patience: Patience) -> bool {
         self.stalled_ms.load(Relaxed) >= patience.0
     }
 
-    /// Returns whether a connection may read the values of its later requests. Without this bound, each client that waits
-    /// would hold megabytes.
-    pub(crate) fn has_room_ahead(&self) -> bool {
-        self.held_bytes.load(Relaxed) < HELD_BYTES_MAX
+    /// Returns whether further values of so many bytes may be held for a request that is not due. Without this bound,
+    /// each client that waits would hold megabytes.
+    pub(crate) fn has_room_ahead(&self, bytes: usize) -> bool {
+        self.held_bytes.load(Relaxed) + bytes <= AHEAD_BYTES_MAX
     }
 
-    fn work(&self) {
+    /// Waits until a request that is due may read values of so many bytes. Requests get their turns in order. The turn
+    /// must end when the reads have ended: if it waited for anything but the disk, requests could wait for each other.
+    pub(crate) async fn turn(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        self.turns.acquire_many(bytes.min(DUE_BYTES_MAX) as u32).await.ok()
+    }
+
+    /// Gets a thread for the queue, unless one is on its way. That thread gets the next one, if the queue is still not empty.
+    /// So a worker wakes one thread for many reads, and a thread that has just finished a read saves a wake.
+    fn wake_next(self: &Arc<Self>, mut pool: MutexGuard<'_, Pool<V>>, segment: &Segment) {
+        if pool.is_waking || pool.queue.is_empty() {
+            return;
+        }
+        pool.is_waking = self.wanted.notify_one();
+        if pool.is_waking || pool.threads == THREADS_MAX {
+            return;
+        }
+        (pool.is_waking, pool.threads) = (true, pool.threads + 1);
+        drop(pool);
+        let (own, thread) =
+            (self.clone(), std::thread::Builder::new().name("disk reader".to_owned()));
+        if let Err(error) = thread.spawn(move || own.work()) {
+            let mut pool = self.pool.lock();
+            (pool.is_waking, pool.threads) = (false, pool.threads - 1);
+            segment.status.note(format!("cannot start a thread that reads cold values: {error}"));
+        }
+    }
+
+    fn work(self: &Arc<Self>) {
         let (mut buffer, mut pool) = (Buffer::default(), self.pool.lock());
+        pool.is_waking = false;
         loop {
             let Some(next) = pool.queue.pop_front() else {
                 pool.idle += 1;
                 let is_over = self.wanted.wait_for(&mut pool, IDLE_MAX).timed_out();
                 pool.idle -= 1;
+                pool.is_waking &= is_over;
                 if is_over && pool.queue.is_empty() {
                     pool.threads -= 1;
                     return;
                 }
                 continue;
             };
-            // Dropping a read locks the pool.
-            drop(pool);
-            let took = next
-                .upgrade()
-                .filter(|read| !read.has_ended())
-                .map(|read| self.run(&read, &mut buffer));
+            let Some(read) = next.upgrade() else { continue };
+            // This also unlocks the pool, which dropping a read locks.
+            self.wake_next(pool, &read.source.segment);
+            let took = (!read.has_ended()).then(|| self.run(&read, &mut buffer));
+            drop(read);
             pool = self.pool.lock();
             if let Some((took, observer)) = took.zip(self.observer.get()) {
                 observer(took);
@@ -188,14 +250,19 @@ impl Readers {
     }
 
     /// Returns the time since the value was asked for.
-    fn run(&self, read: &Read, buffer: &mut Buffer) -> Duration {
-        read.is_running.store(true, Relaxed);
-        let segment = &read.source.segment;
-        let value = segment.read(read.extent, buffer);
+    fn run(&self, read: &Read<V>, buffer: &mut Buffer) -> Duration {
+        let (segment, &Decoding { len, decode, .. }) = (&read.source.segment, &read.decoding);
+        let progress = || {
+            read.progress.fetch_add(1, Relaxed);
+            self.progress.fetch_add(1, Relaxed);
+            self.stalled_ms.store(0, Relaxed);
+        };
+        read.progress.store(1, Relaxed);
+        let stored = segment.read(read.extent, buffer, &progress);
         buffer.limit(KEPT_BYTES);
-        self.ended.fetch_add(1, Relaxed);
-        self.stalled_ms.store(0, Relaxed);
-        match value {
+        progress();
+        let invalid = || std::io::Error::other("the value is invalid");
+        match stored.and_then(|stored| decode(stored, len, &progress).ok_or_else(invalid)) {
             Ok(value) => read.end(Some(value)),
             Err(error) => read.fail(&format!("cannot read {}: {error}", segment.path.display())),
         }
@@ -203,25 +270,31 @@ impl Readers {
     }
 }
 
-impl Read {
+impl<V: Send + Sync + 'static> Read<V> {
     pub(crate) fn has_ended(&self) -> bool {
         self.value.get().is_some()
     }
 
     /// Returns the value, if the read has succeeded.
-    pub(crate) fn value(&self) -> Option<&[u8]> {
-        self.value.get()?.as_deref()
+    pub(crate) fn value(&self) -> Option<&V> {
+        self.value.get()?.as_ref()
     }
 
+    /// Returns the memory that the value takes.
     pub(crate) fn bytes(&self) -> usize {
-        self.extent.len as usize
+        self.decoding.bytes
+    }
+
+    /// Returns whether the value may be kept for a request that is not due.
+    pub(crate) fn has_room(&self) -> bool {
+        self.source.readers.has_room_ahead(0)
     }
 
     pub(crate) fn is_of(&self, segment: &Arc<Segment>, extent: Extent) -> bool {
         Arc::ptr_eq(&self.source.segment, segment) && self.extent == extent
     }
 
-    fn end(&self, value: Option<Vec<u8>>) {
+    fn end(&self, value: Option<V>) {
         self.value.get_or_init(|| {
             if value.is_none() {
                 self.source.segment.note_unreadable(self.extent);
@@ -257,20 +330,22 @@ impl Read {
         let readers = &self.source.readers;
         let has_no_thread = || {
             let pool = readers.pool.lock();
-            pool.idle == 0 && pool.threads == THREADS_MAX && !self.is_running.load(Relaxed)
+            pool.idle == 0 && pool.threads == THREADS_MAX && self.progress.load(Relaxed) == 0
         };
         if readers.is_stalled(patience) && has_no_thread() {
             self.give_up();
         }
-        Waited { patience, ended: readers.ended.load(Relaxed), silent_ms: 0, running_ms: 0 }
+        let (of_all, own) = (readers.progress.load(Relaxed), self.progress.load(Relaxed));
+        Waited { patience, of_all, silent_ms: 0, own, running_ms: 0 }
     }
 
     fn count_tick(&self, waited: &mut Waited) {
         let readers = &self.source.readers;
-        let ended = readers.ended.load(Relaxed);
-        let is_silent = std::mem::replace(&mut waited.ended, ended) == ended;
+        let (of_all, own) = (readers.progress.load(Relaxed), self.progress.load(Relaxed));
+        let is_silent = std::mem::replace(&mut waited.of_all, of_all) == of_all;
         waited.silent_ms = if is_silent { waited.silent_ms + TICK_MS } else { 0 };
-        waited.running_ms += if self.is_running.load(Relaxed) { TICK_MS } else { 0 };
+        let is_stuck = std::mem::replace(&mut waited.own, own) == own && own > 0;
+        waited.running_ms = if is_stuck { waited.running_ms + TICK_MS } else { 0 };
         readers.stalled_ms.fetch_max(waited.silent_ms, Relaxed);
         if waited.running_ms >= waited.patience.0 || readers.is_stalled(waited.patience) {
             self.give_up();
@@ -278,7 +353,12 @@ impl Read {
     }
 
     /// Blocks the thread until the read has ended. Returns the value, unless it is unreadable.
-    pub(crate) fn wait(&self, patience: Patience) -> Option<&[u8]> {
+    pub(crate) fn wait(&self, patience: Patience) -> Option<&V> {
+        self.wait_with(patience, || {})
+    }
+
+    /// Does the same, and calls `tick` at each tick.
+    pub(crate) fn wait_with(&self, patience: Patience, tick: impl Fn()) -> Option<&V> {
         if !self.has_ended() {
             let mut waited = self.begin_wait(patience);
             loop {
@@ -290,6 +370,7 @@ impl Read {
                 drop(lock);
                 if is_tick {
                     self.count_tick(&mut waited);
+                    tick();
                 }
             }
         }
@@ -317,11 +398,11 @@ impl Read {
     }
 }
 
-impl Drop for Read {
+impl<V> Drop for Read<V> {
     fn drop(&mut self) {
-        self.source.readers.held_bytes.fetch_sub(self.bytes(), Relaxed);
+        self.source.readers.held_bytes.fetch_sub(self.decoding.bytes, Relaxed);
         let (mut pool, address) =
-            (self.source.readers.pool.lock(), self.source.address(self.extent));
+            (self.source.readers.pool.lock(), Address::of(&self.source.segment, self.extent));
         // A newer read of the record may have taken the place of this one.
         if pool.known.get(&address).is_some_and(|known| known.strong_count() == 0) {
             pool.known.remove(&address);

@@ -6,6 +6,7 @@ use crate::filesystem::uncache;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::fs::File;
 use std::io;
@@ -17,8 +18,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
-/// Direct I/O needs offsets, lengths and buffers that are multiples of this.
+/// Direct I/O has offsets, lengths and buffers that are multiples of this.
 const BLOCK_BYTES: usize = 4096;
+
+/// One read or write has at most so many bytes, so that a large value needs no second buffer of its size.
+const PIECE_BYTES: usize = 2 << 20;
 
 /// A scan reads so many bytes at a time, or one longer record.
 const SCAN_BYTES: usize = 1 << 20;
@@ -37,6 +41,13 @@ pub(crate) struct Extent {
 pub(crate) struct Record {
     pub(crate) key: Bytes,
     pub(crate) value: Bytes,
+}
+
+impl Record {
+    /// Returns the number of bytes that the record takes in a file.
+    pub(crate) fn size(&self) -> usize {
+        record::size(&self.key, &self.value)
+    }
 }
 
 /// The intact records in a part of a segment.
@@ -72,8 +83,8 @@ pub(crate) struct Segment {
     pub(crate) number: u16,
     pub(super) path: PathBuf,
     file: File,
-    /// The file system supports direct I/O.
-    is_direct: bool,
+    /// The file system has not refused direct I/O.
+    is_direct: AtomicBool,
     seed: u64,
     len: AtomicUsize,
     /// The size of the records that keys refer to.
@@ -89,13 +100,33 @@ impl Segment {
     pub(super) fn create(path: PathBuf, number: u16, status: Arc<Status>) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
-        let is_direct = fcntl_setfl(&file, OFlags::DIRECT).is_ok();
-        if !is_direct {
-            fadvise(&file, 0, None, Advice::Random).ok();
-        }
         let (len, live, unreadable, is_lost) = Default::default();
-        let seed = fastrand::u64(..);
-        Ok(Segment { number, path, file, is_direct, seed, len, live, unreadable, is_lost, status })
+        let (seed, is_direct) = (fastrand::u64(..), true.into());
+        let segment =
+            Segment { number, path, file, is_direct, seed, len, live, unreadable, is_lost, status };
+        if fcntl_setfl(&segment.file, OFlags::DIRECT).is_err() {
+            segment.use_page_cache();
+        }
+        Ok(segment)
+    }
+
+    fn use_page_cache(&self) {
+        fcntl_setfl(&self.file, OFlags::empty()).ok();
+        fadvise(&self.file, 0, None, Advice::Random).ok();
+        self.is_direct.store(false, Relaxed);
+    }
+
+    /// Does a read or a write. A file system may accept the flag for direct I/O, and then refuse blocks of this size or
+    /// alignment with EINVAL: see open(2).
+    fn transfer(&self, mut call: impl FnMut(&File) -> io::Result<()>) -> io::Result<()> {
+        let was_direct = self.is_direct.load(Relaxed);
+        match call(&self.file) {
+            Err(error) if was_direct && error.kind() == io::ErrorKind::InvalidInput => {
+                self.use_page_cache();
+                call(&self.file)
+            }
+            done => done,
+        }
     }
 
     /// Returns the size of the file.
@@ -157,48 +188,100 @@ impl Segment {
         records: &[&Record],
         buffer: &mut Buffer,
     ) -> io::Result<Vec<Extent>> {
-        let size = |record: &&Record| record::size(&record.key, &record.value);
-        let len = records.iter().map(size).sum::<usize>().next_multiple_of(BLOCK_BYTES);
+        let len = records.iter().map(|it| it.size()).sum::<usize>().next_multiple_of(BLOCK_BYTES);
         // A write that fails may have extended the file, too.
         let start = self.len.fetch_add(len, Relaxed);
         self.status.file_bytes.fetch_add(len as u64, Relaxed);
-        let (out, mut extents, mut at) = (buffer.aligned(len), Vec::new(), 0);
+        let (out, mut extents) = (buffer.aligned(len.min(PIECE_BYTES)), Vec::new());
+        // The offset of `out` in the file, and its filled part.
+        let (mut offset, mut filled) = (start, 0);
         for one in records {
-            let (offset, len) = (start + at, size(one));
-            record::write(&mut out[at..at + len], &one.key, &one.value, self.seed_at(offset));
-            extents.push(Extent { offset: offset as u32, len: len as u32 });
-            at += len;
+            extents.push(Extent { offset: (offset + filled) as u32, len: one.size() as u32 });
+            let header = record::header(&one.key, &one.value, self.seed_at(offset + filled));
+            for mut rest in [&header[..], &one.key, &one.value] {
+                while !rest.is_empty() {
+                    if filled == out.len() {
+                        self.write_piece(out, offset)?;
+                        (offset, filled) = (offset + filled, 0);
+                    }
+                    let part;
+                    (part, rest) = rest.split_at(rest.len().min(out.len() - filled));
+                    out[filled..filled + part.len()].copy_from_slice(part);
+                    filled += part.len();
+                }
+            }
         }
-        out[at..].fill(0);
-        self.file.write_all_at(out, start as u64)?;
-        if !self.is_direct {
+        let last = &mut out[..filled.next_multiple_of(BLOCK_BYTES)];
+        last[filled..].fill(0);
+        self.write_piece(last, offset)?;
+        Ok(extents)
+    }
+
+    fn write_piece(&self, blocks: &[u8], offset: usize) -> io::Result<()> {
+        self.transfer(|file| file.write_all_at(blocks, offset as u64))?;
+        if !self.is_direct.load(Relaxed) {
             // Only pages that are written can leave the page cache.
             self.file.sync_data()?;
             uncache(&self.file);
         }
-        self.status.written_bytes.fetch_add(len as u64, Relaxed);
-        Ok(extents)
+        self.status.written_bytes.fetch_add(blocks.len() as u64, Relaxed);
+        self.status.note_progress();
+        Ok(())
     }
 
-    fn read_range<'b>(&self, range: Range<usize>, buffer: &'b mut Buffer) -> io::Result<&'b [u8]> {
+    fn read_piece<'b>(&self, range: Range<usize>, buffer: &'b mut Buffer) -> io::Result<&'b [u8]> {
         let start = range.start / BLOCK_BYTES * BLOCK_BYTES;
         let blocks = buffer.aligned(range.end.next_multiple_of(BLOCK_BYTES) - start);
-        self.file.read_exact_at(blocks, start as u64)?;
-        if !self.is_direct {
+        self.transfer(|file| file.read_exact_at(blocks, start as u64))?;
+        if !self.is_direct.load(Relaxed) {
             let len = NonZeroU64::new(blocks.len() as u64);
             fadvise(&self.file, start as u64, len, Advice::DontNeed).ok();
         }
         Ok(&blocks[range.start - start..range.end - start])
     }
 
+    /// Calls `progress` after each of several pieces.
+    fn read_range<'b>(
+        &self,
+        range: Range<usize>,
+        buffer: &'b mut Buffer,
+        progress: &dyn Fn(),
+    ) -> io::Result<Cow<'b, [u8]>> {
+        if range.len() <= PIECE_BYTES {
+            return self.read_piece(range, buffer).map(Cow::from);
+        }
+        let mut bytes = Vec::with_capacity(range.len());
+        for start in range.clone().step_by(PIECE_BYTES) {
+            bytes.extend_from_slice(
+                self.read_piece(start..range.end.min(start + PIECE_BYTES), buffer)?,
+            );
+            progress();
+        }
+        Ok(bytes.into())
+    }
+
     /// Returns the value of a record.
-    pub(super) fn read(&self, extent: Extent, buffer: &mut Buffer) -> io::Result<Vec<u8>> {
+    pub(super) fn read(
+        &self,
+        extent: Extent,
+        buffer: &mut Buffer,
+        progress: &dyn Fn(),
+    ) -> io::Result<Vec<u8>> {
         let (offset, len) = (extent.offset as usize, extent.len as usize);
-        let (bytes, seed) = (self.read_range(offset..offset + len, buffer)?, self.seed_at(offset));
-        let parts = record::parts(bytes, seed)
-            .filter(|parts| parts.value.end == len && record::is_intact(bytes, seed))
+        let (bytes, seed) =
+            (self.read_range(offset..offset + len, buffer, progress)?, self.seed_at(offset));
+        let parts = record::parts(&bytes, seed)
+            .filter(|parts| parts.value.end == len && record::is_intact(&bytes, parts, seed))
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "wrong checksum"))?;
-        Ok(bytes[parts.value].to_vec())
+        Ok(match bytes {
+            Cow::Borrowed(bytes) => bytes[parts.value].to_vec(),
+            Cow::Owned(mut bytes) => {
+                bytes.drain(..parts.value.start);
+                // The store would keep the spare capacity without charging for it.
+                bytes.shrink_to_fit();
+                bytes
+            }
+        })
     }
 
     /// Reads the part that begins at an offset. If that fails, the part has no records.
@@ -206,7 +289,8 @@ impl Segment {
         let mut wanted = SCAN_BYTES;
         loop {
             let end = self.bytes().min(from + wanted);
-            let Ok(bytes) = self.read_range(from..end, buffer).map(Bytes::copy_from_slice) else {
+            let read = self.read_range(from..end, buffer, &|| self.status.note_progress());
+            let Ok(bytes) = read.map(|it| Bytes::from(it.into_owned())) else {
                 self.status.read_errors.fetch_add(1, Relaxed);
                 return Scanned { records: Vec::new(), next: end };
             };
@@ -225,7 +309,7 @@ impl Segment {
                     break;
                 }
                 let whole = bytes.slice(at..at + len);
-                if record::is_intact(&whole, seed) {
+                if record::is_intact(&whole, &parts, seed) {
                     let record =
                         Record { key: whole.slice(parts.key), value: whole.slice(parts.value) };
                     records.push((Extent { offset: (from + at) as u32, len: len as u32 }, record));

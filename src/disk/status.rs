@@ -25,12 +25,18 @@ pub(crate) struct Status {
     pub(crate) written_bytes: AtomicU64,
     pub(crate) read_errors: AtomicU64,
     pub(crate) write_errors: AtomicU64,
+    /// Counts the pieces of work of the thread that writes. While the count changes, the disk does not hang.
+    pub(crate) progress: AtomicU64,
     /// Some keys may refer to records that cannot be read, or may not be allowed on disk any more.
     pub(crate) needs_review: AtomicBool,
     problem: Mutex<Option<Problem>>,
 }
 
 impl Status {
+    pub(crate) fn note_progress(&self) {
+        self.progress.fetch_add(1, Relaxed);
+    }
+
     /// Records a problem, in a sentence for the operator.
     pub(crate) fn note(&self, text: String) {
         let (mut problem, now) = (self.problem.lock(), Instant::now());

@@ -14,7 +14,7 @@ fn record(number: usize, bytes: usize) -> Record {
 struct Written {
     directory: tempfile::TempDir,
     files: Files,
-    source: Source,
+    source: Source<Vec<u8>>,
     records: Vec<(Extent, Record)>,
 }
 
@@ -23,7 +23,7 @@ impl Written {
         let directory = tempfile::tempdir().unwrap();
         let mut files = Files::new(Directory::at(directory.path().to_owned()), Arc::default());
         let (mut records, mut last) = (Vec::new(), None);
-        for sizes in [&[0, 1, 4059, 4096, 300][..], &[1_500_000], &[70_000; 20], &[5]] {
+        for sizes in [&[0, 1, 4059, 4096, 300][..], &[4_500_000], &[70_000; 20], &[5]] {
             let batch =
                 Vec::from_iter((records.len()..).zip(sizes).map(|(at, &bytes)| record(at, bytes)));
             let (segment, extents) = files.append(&Vec::from_iter(&batch), usize::MAX).unwrap();
@@ -43,9 +43,10 @@ impl Written {
             next = part.next;
         }
         let check = |(extent, record): &(Extent, Record)| {
-            let read = self.source.read(*extent, false);
+            let decode = |bytes: Vec<u8>, _, _: &dyn Fn()| Some(bytes);
+            let read = self.source.read(*extent, Decoding { len: 0, bytes: 0, decode }, false);
             let found = scanned.iter().find(|(at, it)| at == extent && it.key == record.key);
-            let value = read.wait(Patience::WALK);
+            let value = read.wait(Patience::WALK).map(Vec::as_slice);
             assert!(
                 value == found.map(|(_, it)| &it.value[..])
                     && value.is_none_or(|it| it == record.value)
@@ -72,7 +73,7 @@ fn records_of_any_size_are_read_and_scanned() {
 
 #[test]
 fn a_flipped_bit_costs_one_record() {
-    for (damaged, at) in [(0, 0), (2, 5), (3, 8), (4, 12), (5, 18), (5, 1_200_000), (26, 24)] {
+    for (damaged, at) in [(0, 0), (2, 5), (3, 8), (4, 12), (5, 20), (5, 3_200_000), (26, 24)] {
         let mut written = Written::new();
         let file = std::fs::File::options()
             .read(true)
@@ -98,4 +99,20 @@ fn a_misplaced_record_is_not_taken_for_another() {
     file.read_exact_at(&mut bytes, from.offset.into()).unwrap();
     file.write_all_at(&bytes, to.offset.into()).unwrap();
     assert_eq!(written.readable().iter().position(|it| !it), Some(12));
+}
+
+#[test]
+fn a_large_record_has_a_file_to_itself() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut files = Files::new(Directory::at(directory.path().to_owned()), Arc::default());
+    let mut append = |bytes| files.append(&[&record(0, bytes)], 100_000).unwrap().0;
+    let [before, large, after] = [10, 100_000, 10].map(&mut append);
+    assert!(Arc::ptr_eq(&before, &after) && !Arc::ptr_eq(&before, &large));
+}
+
+#[test]
+fn the_files_of_a_pod_leave_more_room_than_the_kubelet_asks_for() {
+    let size = 100 << 30;
+    assert!(files::spare_bytes(size, true) > size / 100 * 15);
+    assert_eq!(files::spare_bytes(size, false), 1 << 30);
 }

@@ -1,7 +1,8 @@
 //! Clones of values that are encoded later.
 
 use super::OwnedValue;
-use crate::disk::{Patience, Read};
+use crate::disk::Patience;
+use crate::store::Read;
 use crate::store::{ColdValue, Compressed, LazyValue, ValueRef};
 use std::sync::Arc;
 
@@ -35,12 +36,13 @@ impl Frozen {
     pub(crate) fn read_ahead<'a>(values: impl Iterator<Item = &'a mut Frozen>) {
         let mut bytes = 0;
         for value in values.take(AHEAD_MAX) {
-            if let Frozen::Cold(cold, read) = value {
-                bytes += read.get_or_insert_with(|| cold.as_ref().read_ahead()).bytes();
-            }
-            if bytes >= AHEAD_BYTES_MAX {
+            let Frozen::Cold(cold, read) = value else { continue };
+            let is_first = bytes == 0;
+            bytes += cold.as_ref().bytes();
+            if bytes > AHEAD_BYTES_MAX && !is_first {
                 break;
             }
+            read.get_or_insert_with(|| cold.as_ref().read(false));
         }
     }
 
@@ -50,7 +52,7 @@ impl Frozen {
             Frozen::Plain(value) => Some(value),
             Frozen::Compressed(compressed) => Some(cloned(compressed.open(&mut Vec::new()))),
             Frozen::Cold(cold, _read) => {
-                cold.as_ref().open(&mut Vec::new(), Patience::WALK).map(cloned)
+                cold.as_ref().open(&mut Default::default(), Patience::WALK).map(cloned)
             }
         }
     }

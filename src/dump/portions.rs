@@ -19,6 +19,36 @@
 mod assembly;
 mod streams;
 mod strings;
+
+/// The format of objects in the disk tier: their portions, each behind its length in four bytes.
+pub(crate) const ON_DISK: ObjectFormat =
+    ObjectFormat { encode: join_portions, decode: split_portions };
+
+fn join_portions(value: OwnedValue, progress: &dyn Fn()) -> Vec<u8> {
+    let mut out = Vec::with_capacity(value.bytes());
+    let (mut portions, mut has_more) = (Portions::new(value), true);
+    while has_more {
+        let start = out.len();
+        out.extend_from_slice(&[0; 4]);
+        has_more = portions.next(&mut out);
+        let len = (out.len() - start - 4) as u32;
+        out[start..start + 4].copy_from_slice(&len.to_le_bytes());
+        progress();
+    }
+    out
+}
+
+fn split_portions(mut rest: &[u8], progress: &dyn Fn()) -> Option<OwnedValue> {
+    let mut assembly = Assembly::new(Limits::default(), 0);
+    while let Some((len, behind)) = rest.split_first_chunk() {
+        let portion;
+        (portion, rest) = behind.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+        assembly.add(portion).ok()?;
+        progress();
+    }
+    assembly.finish().ok()
+}
+
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +57,7 @@ pub(crate) use assembly::Assembly;
 use super::scalars::{number, string};
 use super::{Limits, OwnedValue, Unreadable};
 use crate::collections::Collection;
+use crate::store::ObjectFormat;
 use crate::store::ValueRef;
 use bytes::Bytes;
 

@@ -94,7 +94,7 @@ fn size_of_value(view: &Outline<'_>) -> usize {
 
 fn encode_value(out: &mut Vec<u8>, key: Key<'_>, view: &Outline<'_>, shift_ms: i64) {
     let metadata = Metadata::of(view, shift_ms);
-    match view.value.open(&mut Vec::new()) {
+    match view.value.open(&mut Default::default()) {
         None => Record::Removal(key).append(out),
         Some(ValueRef::Str(string)) => Record::String(key, metadata, &string).append(out),
         Some(value) => {

@@ -316,7 +316,9 @@ mod tests {
         let settings =
             TierSettings { maxdisk: 1 << 30, policy, is_eager: true, ..TierSettings::default() };
         store.tier.configure(settings, &store.budget);
-        store.allow_disk(Directory::at(directory.path().to_owned()), || now_us() / 1000);
+        store.allow_disk(Directory::at(directory.path().to_owned()), crate::dump::ON_DISK, || {
+            now_us() / 1000
+        });
         for key in ["lost", "returned"] {
             store.lock_all(0, now).put(key.as_bytes(), b"value"[..].into(), Expiry::Never).unwrap();
         }

@@ -205,10 +205,12 @@ impl Node {
             Ok(keyspace) => keyspace,
             Err(busy) => return call.reject_request(busy),
         };
-        if self.store.tier.is_in_use()
-            && cold::must_wait(&self.node, call, &mut keyspace, found, args)
-        {
-            return Outcome::Wait;
+        if self.store.tier.is_in_use() {
+            match cold::must_wait(&self.node, call, &mut keyspace, found, args) {
+                Ok(false) => {}
+                Ok(true) => return Outcome::Wait,
+                Err(error) => return call.reject_request(error),
+            }
         }
         if found.row.has(flag::DENYOOM)
             && let Err(error) =

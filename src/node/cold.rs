@@ -1,101 +1,79 @@
 //! Makes a request wait for the disk tier before it runs: for its cold values, or for room in memory.
 //!
-//! The request holds nothing meanwhile. Its connection looks for further requests that need the disk, and tries again
+//! The request holds no lock meanwhile. Its connection looks for further requests that need the disk, and tries again
 //! (`server/connection/cold.rs`).
 
-use crate::command::{Action, Found, flag, stored_bytes};
-use crate::resp::Args;
-use crate::server::Call;
+use crate::command::cold::{needed_values, returning_bytes};
+use crate::command::{Found, flag, stored_bytes};
+use crate::resp::{Args, Error};
+use crate::server::{Call, Session};
 use crate::state::{DiskNeed, NodeHandle};
-use crate::store::{Keyspace, Store};
+use crate::store::{Keyspace, Reading, Store};
+use std::sync::Arc;
 
 /// A request, with the database in which it runs.
-#[derive(Clone, Copy)]
-pub(super) struct Request<'a> {
-    pub(super) db: u8,
-    pub(super) found: Found,
-    pub(super) args: Args<'a>,
-    /// A script sees its reply, and may go on to change its keys. So it needs their values even if it only asks whether
-    /// they exist.
-    pub(super) is_of_script: bool,
-}
-
-impl<'a> Request<'a> {
-    pub(super) fn new(db: u8, found: Found, args: Args<'a>) -> Self {
-        Request { db, found, args, is_of_script: false }
-    }
-
-    /// Returns the keys whose values it needs.
-    fn needed_keys(self, store: &Store) -> impl Iterator<Item = &'a [u8]> {
-        let (row, args) = (&self.found.row, self.args);
-        let needs_all = self.is_of_script
-            || self.found.action == Action::Persist && !store.tier.may_evict(false);
-        let all = row.keys.positions(args).filter(move |_| needs_all).map(move |at| args.at(at));
-        row.opened_keys(args).filter(move |_| !needs_all).chain(all)
-    }
-}
+type Request<'a> = (u8, (Found, Args<'a>));
 
 /// Returns whether a single request must be tried again later.
-#[inline(never)]
+///
+/// # Errors
+/// As [`returning_bytes`].
+#[inline(always)]
 pub(super) fn must_wait(
     node: &NodeHandle,
     call: &mut Call<'_>,
     keyspace: &mut Keyspace<'_>,
     found: Found,
     args: Args<'_>,
-) -> bool {
-    let (store, row) = (&node.store, found.row);
+) -> Result<bool, Error> {
+    let (store, row, db) = (&node.store, found.row, call.session.db());
     // The most common cases take one lookup.
+    let only_reads = row.flags & (flag::READONLY | flag::DENYOOM) == flag::READONLY;
     let is_hot = found.is_single_key
         && !store.tier.is_eager()
-        && !keyspace.is_cold(call.session.db(), args.at(1));
+        && keyspace.is_hot(db, args.at(1), only_reads);
     let has_room = || row.run.growth.is_none() && store.has_headroom(stored_bytes(row, args));
-    let passes = is_hot && (!row.has(flag::DENYOOM) || has_room() && call.session.disk.is_none());
-    !passes
-        && must_all_wait(
-            node,
-            call,
-            keyspace,
-            std::iter::once(Request::new(call.session.db(), found, args)),
-        )
+    if is_hot && (!row.has(flag::DENYOOM) || has_room() && call.session.disk.is_none()) {
+        return Ok(false);
+    }
+    must_all_wait(node, call, keyspace, std::iter::once((db, (found, args))))
 }
 
-/// Does the same for requests that run together. Their shards should be locked.
+/// Does the same for requests that run together. The shards of their keys must be locked, except for those of a script.
 #[inline(never)]
 pub(super) fn must_all_wait<'a>(
     node: &NodeHandle,
     call: &mut Call<'_>,
     keyspace: &mut Keyspace<'_>,
     requests: impl Iterator<Item = Request<'a>> + Clone,
-) -> bool {
+) -> Result<bool, Error> {
     let (store, session) = (&node.store, &mut *call.session);
     let has_had_room = session.disk.as_ref().is_some_and(|it| it.has_had_room());
     if store.tier.is_eager() && !has_had_room {
-        let mut keys = requests.clone().flat_map(|it| {
-            it.found.row.keys.positions(it.args).map(move |at| (it.db, it.args.at(at)))
+        let mut keys = requests.clone().flat_map(|(db, (found, args))| {
+            found.row.keys.positions(args).map(move |at| (db, args.at(at)))
         });
         if keys.any(|(db, key)| keyspace.is_resident(db, key)) {
             session.disk.get_or_insert_default().begin(store, DiskNeed::Room(0));
-            return true;
+            return Ok(true);
         }
     }
-    let needed =
-        || requests.clone().flat_map(|it| it.needed_keys(store).map(move |key| (it.db, key)));
-    let mut reads = Vec::from_iter(needed().filter_map(|(db, key)| keyspace.read_ahead(db, key)));
-    if !reads.is_empty() {
-        let disk = session.disk.get_or_insert_default();
-        if !reads.iter().all(|read| read.has_ended()) {
-            disk.begin(store, DiskNeed::Values(reads));
-            return true;
+    let writes = requests.clone().map(|(db, (found, args))| (db, &found.row.spec, args));
+    let returning = match returning_bytes(keyspace, writes) {
+        Ok(bytes) => bytes,
+        // These keys have fitted elsewhere.
+        Err(_) if session.is_import() => 0,
+        Err(error) => {
+            session.disk.iter_mut().for_each(|disk| disk.note_passed());
+            return Err(error);
         }
-        // A key must not vanish between two commands of a script or a transaction.
-        if reads.iter().any(|read| read.value().is_none()) {
-            needed().for_each(|(db, key)| _ = keyspace.hold(db, key, &mut reads));
-        }
-        disk.keep(reads);
+    };
+    if awaits_values(store, session, keyspace, requests.clone()) {
+        return Ok(true);
     }
-    let mut bytes = None;
-    for Request { db, found, args, .. } in requests {
+    // What does not fit at once goes to disk again while the request runs.
+    let mut bytes = (returning > 0).then(|| returning.min(crate::disk::DUE_BYTES_MAX));
+    for (db, (found, args)) in requests {
         let row = found.row;
         if row.has(flag::DENYOOM)
             || row.run.runs.is_some() && !row.has(flag::READONLY)
@@ -119,8 +97,36 @@ pub(super) fn must_all_wait<'a>(
     }
     if let Some(bytes) = bytes.filter(|&bytes| !has_had_room && store.should_await_room(bytes)) {
         session.disk.get_or_insert_default().begin(store, DiskNeed::Room(bytes));
-        return true;
+        return Ok(true);
     }
     session.disk.iter_mut().for_each(|disk| disk.note_passed());
+    // Many clients may have waited for the same room.
+    keyspace.await_disk(0);
+    Ok(false)
+}
+
+/// Returns whether some requests must wait for cold values. Otherwise their session keeps the values for them.
+fn awaits_values<'a>(
+    store: &Arc<Store>,
+    session: &mut Session,
+    keyspace: &mut Keyspace<'_>,
+    requests: impl Iterator<Item = Request<'a>> + Clone,
+) -> bool {
+    let values = needed_values(keyspace, requests.clone());
+    if values.is_empty() {
+        return false;
+    }
+    let (disk, (reading, rest)) = (session.disk.get_or_insert_default(), Reading::of(values));
+    let Some(reads) = reading.finished_reads() else {
+        disk.await_values(store, reading);
+        return true;
+    };
+    // A key should not vanish between two commands of a transaction, so it is evicted before the first.
+    if reads.iter().any(|read| read.value().is_none()) {
+        for (db, (found, args)) in requests {
+            found.row.opened_keys(args).for_each(|key| keyspace.evict_if_unreadable(db, key));
+        }
+    }
+    disk.keep(store, reads, rest);
     false
 }

@@ -1,9 +1,9 @@
 //! What a standby gets from its owner beside the keys: prepared transactions, the outcomes of delegated requests,
-//! completion records, messages for subscribers, scripts and function libraries.
+//! completion records, messages for subscribers, scripts, function libraries, and the import that is under way.
 
-use crate::command::lookup;
 use crate::command::scripting::libraries;
 use crate::command::scripting::notes::{note_libraries, note_script};
+use crate::command::{lookup, note_import};
 use crate::journal::Damaged;
 use crate::script::{Script, digest};
 use crate::state::NodeHandle;
@@ -18,6 +18,7 @@ pub(crate) fn register(node: &NodeHandle) {
     node.notes.register(Kind::Libraries, Code);
     node.notes.register(Kind::Completions, Completions);
     node.notes.register(Kind::Messages, Messages);
+    node.notes.register(Kind::Import, Import);
 }
 
 /// Puts what a standby has received into effect, before it serves.
@@ -35,6 +36,35 @@ pub(crate) fn abdicate(node: &NodeHandle) {
     node.server.channels.forget_notes();
     node.server.waiters.delegated.abdicate();
     node.server.waiters.delegated.forget_notes();
+    node.intake.abdicate(&node.server.config, &node.server.pause);
+    node.intake.take_noted();
+}
+
+/// Continues the import of the former primary, at a standby that takes over. If the standby `lacks_keys`, the import fails.
+pub(crate) fn continue_import(node: &NodeHandle, lacks_keys: bool) {
+    let lost = node.server.member().map_or(0, |cluster| cluster.imports.lost());
+    let terms = node.intake.take_noted().filter(|_| !lacks_keys);
+    if let Some(Err(error)) = terms.map(|terms| node.intake.begin(terms, lost)) {
+        tracing::warn!(error = %error.text(), "cannot continue the import of the former primary");
+    }
+}
+
+struct Import;
+
+impl Noted<NodeHandle> for Import {
+    fn note_all(&self, node: &NodeHandle) {
+        if node.intake.is_on() {
+            note_import(&node.server);
+        }
+    }
+
+    fn reset(&self, node: &NodeHandle) {
+        node.intake.take_noted();
+    }
+
+    fn apply(&self, node: &NodeHandle, note: &[u8]) -> Result<(), Damaged> {
+        node.intake.apply_note(note).ok_or(Damaged)
+    }
 }
 
 struct Branches;

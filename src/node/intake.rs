@@ -3,7 +3,7 @@
 use crate::command::{Action, Found, Runner, flag, lookup, may_write};
 use crate::resp::{Args, Error, parse_int};
 use crate::server::{Call, Outcome};
-use crate::state::NodeState;
+use crate::state::{NO_INTAKE, NodeState};
 use crate::stats::clock::from_unix;
 
 const CLOSED: Error =
@@ -43,14 +43,14 @@ fn apply(
     if !(is_plain && has_key && call.session.user.may_run(found.id)) {
         return Err(Error::new("ERR an import cannot apply this command"));
     }
-    node.intake.renew(token, |importer| importer.running += 1)?;
+    let is_current = node.intake.renew(token, |importer| importer.running += 1)?;
     call.now = call.now.min(from_unix(time as u64));
     // As in a transaction, a command that could block does not.
     call.session.in_exec = found.row.run.wait.is_some();
-    let outcome = run(call, found, command);
+    let outcome = is_current.then(|| run(call, found, command));
     call.session.in_exec = false;
     node.intake.renew(token, |importer| importer.running = importer.running.saturating_sub(1)).ok();
-    Ok(outcome)
+    outcome.ok_or(NO_INTAKE)
 }
 
 /// Refuses a write of another client. A read gets the time of the import, so that it removes no key as expired.
@@ -60,7 +60,7 @@ pub(super) fn admit(
     found: Found,
     args: Args<'_>,
 ) -> Result<(), Error> {
-    let state = node.intake.peek(|importer| (importer.time, importer.is_flushing));
+    let state = node.intake.peek(|importer| (importer.terms.time, importer.is_flushing));
     // Keys of moving slots are still copied.
     let Some((time, is_flushing)) = state.filter(|_| !call.session.is_import()) else {
         return Ok(());

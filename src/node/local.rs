@@ -448,6 +448,10 @@ impl Service for Local {
         self.executor(index).node.admit(self.enter(held, index), call, found, args)
     }
 
+    fn check_settings(&self, call: &mut Call<'_>, args: Args<'_>) -> Option<Outcome> {
+        self.coordinator.check_settings(call, args)
+    }
+
     fn may_reply(&self, held: &Held<'_>) -> bool {
         !held.has_lost_lease && held.node.as_ref().is_none_or(|node| node.guard.may_reply())
     }

@@ -82,12 +82,9 @@ impl Node {
         let Ok(found) = lookup(command) else { return false };
         let keys = found.row.keys.positions(command).map(|at| command.at(at));
         let Ok(mut keyspace) = self.store.request_keys(db, call.now, keys) else { return false };
-        let is_of_script = matches!(
-            Verb::parse(args.inner(3)),
-            Ok((Verb::Add { replying: Replying::Now, .. }, _))
-        );
-        let request = cold::Request { db, found, args: command, is_of_script };
-        cold::must_all_wait(&self.node, call, &mut keyspace, std::iter::once(request))
+        // The prepare refuses what does not fit, for all steps together.
+        let request = std::iter::once((db, (found, command)));
+        cold::must_all_wait(&self.node, call, &mut keyspace, request).unwrap_or(false)
     }
 
     fn follow(
@@ -201,6 +198,9 @@ impl Node {
                 ledger.work(id, |work| {
                     work.keeps_outcome = keeps_outcome;
                     batch::check_waiters(server, work)?;
+                    if node.store.tier.is_in_use() {
+                        apply::check_returning(node, work, call.now)?;
+                    }
                     match needs_room || work.receives_value {
                         true => apply::make_room(node, work, call.now),
                         false => Ok(()),
@@ -252,7 +252,9 @@ impl Node {
             if is_queued && member > 0 {
                 batch::count_reply(&self.store, work, (member, db), (found, command))?;
             }
-            work.values.extend(call.session.disk.iter_mut().flat_map(|disk| disk.take_current()));
+            // A drafted step needs its values now, and the commit reads those again that the bound has no room for.
+            let values = call.session.disk.as_mut().map(|disk| disk.take_current());
+            work.values.extend(values.iter().flatten().filter(|read| read.has_room()).cloned());
             work.is_read |= !is_queued;
             work.bytes += command.payload_len() + size_of::<Step>();
             work.receives_value |= found.action == Action::PutValue;

@@ -312,8 +312,12 @@ impl Node {
             if let Err(error) = check_write(node, call, found) {
                 break 'done call.reject_request(error);
             }
-            if self.store.tier.is_in_use() && cold::must_wait(node, call, keyspace, found, *args) {
-                break 'done Outcome::Wait;
+            if self.store.tier.is_in_use() {
+                match cold::must_wait(node, call, keyspace, found, *args) {
+                    Ok(false) => {}
+                    Ok(true) => break 'done Outcome::Wait,
+                    Err(error) => break 'done call.reject_request(error),
+                }
             }
             if found.row.has(flag::DENYOOM)
                 && !keyspace.has_room(stored_bytes(found.row, *args))

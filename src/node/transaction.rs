@@ -3,6 +3,7 @@
 use super::recording::Recording;
 use super::{blocking, cold, locked};
 use crate::cluster::slot_of;
+use crate::command::cold::ColdChanges;
 use crate::command::{
     self, Context, Found, PredictedSession, REPEATED_BYTES_MAX, adds_elements, flag, freed_bytes,
     hand_back, queued, stored_bytes,
@@ -64,10 +65,13 @@ pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, owned: Queue) -> O
     let proto = call.session.proto();
     if store.tier.is_in_use() {
         let requests = with_databases(server, queue, PredictedSession { db, proto });
-        let requests = requests.map(|(db, (found, args))| cold::Request::new(db, found, args));
-        if cold::must_all_wait(node, call, &mut keyspace, requests) {
-            (call.session.queue, call.session.watching) = (Some(Box::new(owned)), watching);
-            return Outcome::Wait;
+        match cold::must_all_wait(node, call, &mut keyspace, requests) {
+            Ok(false) => {}
+            Ok(true) => {
+                (call.session.queue, call.session.watching) = (Some(Box::new(owned)), watching);
+                return Outcome::Wait;
+            }
+            Err(error) => return call.reject_request(error.aborting_exec()),
         }
     }
     let requests = with_databases(server, queue, PredictedSession { db, proto });
@@ -141,6 +145,8 @@ fn execute_each(
     let first = reply.out.len();
     reply.array(queue.commands.len());
     let mut start = Timestamp::now();
+    let mut cold =
+        cx.keyspace.store().filter(|it| it.tier.is_in_use()).map(|_| ColdChanges::default());
     for (found, args) in queued(queue) {
         // A short queue may ask for a large value any number of times. Only reads are left out then, since a transaction
         // must run whole. Commands of the connection, such as the SELECT and HELLO of a coordinator, keep their replies.
@@ -161,7 +167,11 @@ fn execute_each(
         if cx.keyspace.admits_all {
             command::make_room(cx.server, cx.keyspace, found.row, args).ok();
         }
-        let result = if blocking::is_behind_notified(cx, found, args) {
+        let request = (cx.session.db(), &found.row.spec, args);
+        let prepared = cold.as_mut().map_or(Ok(()), |cold| cold.prepare(cx.keyspace, request));
+        let result = if prepared.is_err() {
+            prepared
+        } else if blocking::is_behind_notified(cx, found, args) {
             cx.signal_keys(found.row, args);
             reply.null_array();
             Ok(())

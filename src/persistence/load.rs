@@ -82,18 +82,18 @@ pub(crate) fn load(
     store.budget.hold_surplus(held_limit);
     let limit = store.budget.limit_in_force();
     // What a full node held must load under the same limit, even if it takes a few bytes more this time.
-    if fits(summary, limit + store.tier.capacity()) {
+    if fits(summary, limit + store.tier.capacity_for_load()) {
         store.budget.begin_grace();
         store.budget.configure(0, store.budget.policy());
     }
     let needed = format_size(summary.used_memory.div_ceil(1 << 20).saturating_mul(1 << 20));
-    let no_room = match store.tier.capacity() {
+    let no_room = match store.tier.capacity_for_load() {
         0 => format!("it needs a --maxmemory of about {needed}, not {}", format_size(limit)),
         _ => format!(
             "its keys take about {needed} in memory and on disk: raise --maxdisk or --maxmemory"
         ),
     };
-    let mut insistence = None;
+    let (mut insistence, mut spills_all) = (None, false);
     let replayed = replay(node, reader, summary.unix_ms, &no_room, &mut |done, total| {
         store.await_room(STEP_BYTES, Patience::WALK);
         // Without a limit, nothing else frees the keys that the file flushes, or compresses values.
@@ -106,10 +106,18 @@ pub(crate) fn load(
                 insistence = Some(store.compression.insist());
             }
             store.compress_to(limit, true, now(), crate::stats::progress::note_compressing);
-            // The disk does not take what was expected of it, so the limit must apply again.
-            if store.tier.is_on() && store.budget.used() as u64 / 9 * 8 > limit + STEP_BYTES as u64
-            {
-                node.server.config.apply_to(store);
+            let used = store.budget.used() as u64;
+            if store.tier.capacity_for_load() > 0 && used / 9 * 8 > limit + STEP_BYTES as u64 {
+                if !spills_all && store.budget.limit() == 0 && store.is_full_of_protected() {
+                    tracing::warn!(
+                        "keys of the {kind} that must not be evicted exceed maxmemory: their values go to disk"
+                    );
+                    store.let_all_values_leave(now());
+                    spills_all = true;
+                } else if !spills_all || used > usable_memory() / 3 * 2 {
+                    // The disk does not take what was expected of it, so the limit must apply again.
+                    node.server.config.apply_to(store);
+                }
             }
         }
         progress(done, total);
@@ -158,7 +166,7 @@ fn fits(summary: &Summary, bytes: u64) -> bool {
 /// Returns the earlier limit that a server in a cluster keeps for a file, or 0: see `membership/node/surplus.rs`.
 fn held_limit(node: &NodeHandle, summary: &Summary) -> u64 {
     let (process, limit) = (&node.server.process, node.store.budget.limit());
-    let on_disk = node.store.tier.capacity();
+    let on_disk = node.store.tier.capacity_for_load();
     let is_lowered = !fits(summary, limit + on_disk);
     let has_others = process.is_server() && !node.server.config.text_of(Setting::Join).is_empty();
     // The machine itself may have become smaller.

@@ -242,7 +242,7 @@ impl<'a> Starter<'a> {
             memory::warn(limit, nodes as u64, store.budget.used() as u64);
         }
         config.apply_to(&store);
-        tier::open(&store, &config, member)?;
+        tier::open(&store, &config, member.subdirectory.as_deref())?;
         let Bound { server, listeners, metrics } =
             self.bind(member, config, Some(store.clone()))?;
         let (addr, workers, policy) = (listeners.addr, server.workers, policy.name());

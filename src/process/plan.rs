@@ -138,6 +138,7 @@ impl Plan {
                 if Setting::Maxdisk.is(param) { "--dir or --disk-dir" } else { "--snapshot-dir" };
             bail!(Misuse(format!("--{} needs {flags}", param.name)));
         }
+        super::tier::check(config)?;
         let has_several = self.preset.has_several_members();
         let standby = config.is_yes(Setting::Standby).then_some("standby");
         ensure!(

@@ -7,7 +7,7 @@ use super::memory;
 use super::options::Options;
 use crate::acl::{self, DEFAULT};
 use crate::cluster::metadata::Edit;
-use crate::command::{configured_users, password_change, reconfigure_process};
+use crate::command::{check_room, configured_users, password_change, reconfigure_process};
 use crate::config::file::{FILE, File, Location, Saved};
 use crate::config::{Access, Effect, Kind, Param, Setting, find};
 use crate::server::Server;
@@ -88,6 +88,7 @@ fn apply(file: &File, saved: &mut Saved, loaded: &Loaded, main: &Server) -> Resu
     for (param, value) in &changes {
         main.config.check(param, value).map_err(|reason| anyhow!("{}: {reason}", param.name))?;
     }
+    check_room(main, &changes, None).map_err(|error| anyhow!("{}", error.text()))?;
     let users = (new.users != saved.users).then_some(new.users.as_str());
     file.note_logins(&new)?;
     change(main, &changes, users)?;

@@ -72,7 +72,7 @@ impl Statistics {
         let fitting = || {
             points
                 .iter()
-                .filter(|it| it.times * keys * COLD_KEY_BYTES <= cache.max_bytes as f64 / 2.0)
+                .filter(|it| it.times * keys * COLD_KEY_BYTES <= cache.max_bytes as f64 * 0.875)
         };
         let best = fitting().map(|it| it.hit_ratio).fold(0.0, f64::max);
         let Some(point) = fitting()
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn small_values_gain_little_from_a_disk() {
-        assert_eq!(suggested(400, [0.6, 0.7, 0.8, 0.9]).suggested_hit_ratio, 0.7);
+        assert_eq!(suggested(400, [0.6, 0.7, 0.8, 0.9]).suggested_hit_ratio, 0.8);
         assert_eq!(suggested(100, [0.6, 0.7, 0.8, 0.9]).suggested_bytes, 0);
     }
 }

@@ -195,8 +195,8 @@ impl Index {
         read: impl FnOnce(Source<'_>, u64) -> T,
     ) -> Option<T> {
         let stored = self.store.copy_if(DB, key, now, |kind| self.schema().key_type.is(kind))?;
-        let mut buffer = Vec::new();
-        let source = Source::of(stored.open(&mut buffer)?, now)?;
+        let mut opened = Default::default();
+        let source = Source::of(stored.open(&mut opened)?, now)?;
         Some(read(source, stored.expires_at().unwrap_or(u64::MAX)))
     }
 

@@ -110,6 +110,12 @@ pub trait Service: 'static {
         args: Args<'_>,
     ) -> Result<(), Error>;
 
+    /// Asks the other members whether their keys would fit under a CONFIG SET. Returns `None` once the request may run.
+    #[doc(hidden)]
+    fn check_settings(&self, _call: &mut Call<'_>, _args: Args<'_>) -> Option<Outcome> {
+        None
+    }
+
     /// Returns whether the replies of a batch that has been executed may be sent. If not, they must be discarded.
     fn may_reply(&self, held: &Self::Held<'_>) -> bool;
 }
@@ -441,7 +447,9 @@ fn start_runner<'a, S: Service>(
             let count = move |syncs| replicas::count_alone(log.clone(), is_wanted.clone(), syncs);
             call.wait_for_replicas((found, args), count)
         }
-        Runner::EditSettings | Runner::EditUsers if is_member => edit_metadata(call, found, args),
+        Runner::EditSettings | Runner::EditUsers if is_member => {
+            edit_metadata(service, call, found, args)
+        }
         Runner::Flush if !call.flushed_indexes(found).is_empty() => {
             // A local node would reply before the coordinator has dropped the indexes.
             call.session.in_flight.needs_links = true;
@@ -464,10 +472,21 @@ fn start_runner<'a, S: Service>(
 }
 
 /// Submits a change of the cluster's users or settings. Returns `None` if the request changes only this server.
-fn edit_metadata(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Option<Outcome> {
+fn edit_metadata(
+    service: &impl Service,
+    call: &mut Call<'_>,
+    found: Found,
+    args: Args<'_>,
+) -> Option<Outcome> {
     if call.server.store.is_none() && call.replies.borrow().waiting() > 0 {
         // The edit would overtake the client's requests on the links.
         return Some(Outcome::Wait);
+    }
+    if found.runner == Runner::EditSettings
+        && !found.row.has(flag::OF_LARDER)
+        && let Some(outcome) = service.check_settings(call, args)
+    {
+        return Some(outcome);
     }
     let mut undo = command::Undo::default();
     let edit = match metadata::edit_of(call.server, found, args, &mut undo) {

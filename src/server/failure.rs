@@ -3,7 +3,7 @@
 use crate::resp::{Error, Output, Proto, Reply};
 use bytes::Bytes;
 
-const MAY_HAVE_RUN: &str = "the command may or may not have run";
+pub(crate) const MAY_HAVE_RUN: &str = "the command may or may not have run";
 
 /// The end of an error by which a node refuses a request. It is part of the protocol between members.
 pub(crate) const NOTHING_EXECUTED: &[u8] = b"; nothing was executed\r\n";

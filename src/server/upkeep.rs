@@ -6,6 +6,7 @@ use super::balance::Balancer;
 use super::defragment::Defragmenter;
 use super::timers::{interval, sleep};
 use super::{Client, Server};
+use crate::command::note_import;
 use crate::config::Setting;
 use crate::feature::Feature;
 use crate::inspect::exempt;
@@ -56,7 +57,9 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Option<Balancer>) 
         if server.pause.is_over(server.now_us() / 1000) {
             server.end_pause();
         }
-        server.node().inspect(|node| node.intake.end_silent(&server.config, &server.pause));
+        if server.node().is_some_and(|node| node.intake.end_silent(&server.config, &server.pause)) {
+            note_import(&server);
+        }
         // Messages may have been pushed since, or the limit lowered.
         server.evict_clients();
         if round % 5 == 0 {

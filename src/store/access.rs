@@ -1,6 +1,6 @@
 //! How commands access keys, and what they see of them.
 
-use super::cold_value::ColdRef;
+use super::cold_value::{ColdRef, Opened};
 use super::compression::codec::CompressedRef;
 use super::error::Error;
 use super::value::{Form, Str, Value, ValueRef, ValueType};
@@ -86,7 +86,7 @@ impl<'a> LazyValue<'a> {
         match self {
             LazyValue::Plain(value) => Ok(value.string()?.len()),
             LazyValue::Compressed(it) if it.kind() == Kind::String => Ok(it.len()),
-            LazyValue::Cold(it) if it.kind() == Kind::String => Ok(it.len),
+            LazyValue::Cold(it) if it.kind() == Kind::String => Ok(it.shape.len),
             LazyValue::Compressed(_) | LazyValue::Cold(_) => Err(Error::WrongType),
         }
     }
@@ -99,16 +99,15 @@ impl<'a> LazyValue<'a> {
         }
     }
 
-    /// Returns the value, for which it may need a buffer. For a cold one it waits with the shard locked, and returns `None`
-    /// if that is unreadable.
-    pub(crate) fn open(self, buffer: &'a mut Vec<u8>) -> Option<ValueRef<'a>> {
+    /// Returns the value. For a cold one it waits with the shard locked, and returns `None` if that is unreadable.
+    pub(crate) fn open(self, opened: &'a mut Opened) -> Option<ValueRef<'a>> {
         match self {
             LazyValue::Plain(value) => Some(value),
             LazyValue::Compressed(compressed) => {
-                compressed.decompress(buffer);
-                Some(compressed.what.value(buffer))
+                compressed.decompress(&mut opened.decompressed);
+                Some(compressed.what.value(&opened.decompressed))
             }
-            LazyValue::Cold(cold) => cold.open(buffer, Patience::LOCKED),
+            LazyValue::Cold(cold) => cold.open(opened, Patience::LOCKED),
         }
     }
 }

@@ -36,6 +36,8 @@ pub struct Budget {
     garbage: AtomicUsize,
     /// The part of `used` that belongs to exempt keys, with their entries in the indexes of search.
     exempt: AtomicUsize,
+    /// The part of `used` that is outside of the shards.
+    outside: AtomicUsize,
     held_back: AtomicU64,
     reserve: AtomicU64,
     /// The number of those who bring keys from elsewhere.
@@ -75,6 +77,7 @@ impl Budget {
             used: AtomicUsize::new(0),
             garbage: AtomicUsize::new(0),
             exempt: AtomicUsize::new(0),
+            outside: AtomicUsize::new(0),
             held_back: AtomicU64::new(0),
             reserve: AtomicU64::new(0),
             receivers: AtomicUsize::new(0),
@@ -399,10 +402,20 @@ impl Budget {
         if limit == 0 {
             return 0;
         }
+        ((self.used() + need) as u64).saturating_sub(self.allowed_by(limit))
+    }
+
+    /// Returns how many bytes may be in use under a limit.
+    #[inline(always)]
+    pub(super) fn allowed_by(&self, limit: u64) -> u64 {
         let allowed = limit - self.held_back.load(Relaxed).min(limit / HELD_BACK_PART);
         let freed_soon = (self.garbage() as u64).min(limit / GARBAGE_PART);
-        ((self.used() + need) as u64 + self.reserve.load(Relaxed))
-            .saturating_sub(allowed.saturating_add(freed_soon))
+        allowed.saturating_add(freed_soon).saturating_sub(self.reserve.load(Relaxed))
+    }
+
+    /// Returns the memory of indexes and dictionaries, which are outside of the shards.
+    pub(super) fn outside(&self) -> u64 {
+        self.outside.load(Relaxed) as u64
     }
 
     pub(super) fn charge(&self, bytes: usize) {
@@ -419,6 +432,8 @@ impl Budget {
 
     /// Changes the charge for memory outside of the shards. Eviction makes room for it later.
     pub(crate) fn recharge(&self, before: usize, after: usize) {
+        // A decrease wraps around, which is a subtraction.
+        self.outside.fetch_add(after.wrapping_sub(before), Relaxed);
         if after > before { self.charge(after - before) } else { self.release(before - after) }
     }
 

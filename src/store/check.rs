@@ -72,8 +72,8 @@ impl Shard {
                 saved += entries.full_charge(handle) as isize - entries.charge(handle) as isize;
             }
             cold += isize::from(entries.is_cold(handle));
-            let mut buffer = Vec::new();
-            let Some(value) = entries.lazy(handle).open(&mut buffer) else {
+            let mut opened = Default::default();
+            let Some(value) = entries.lazy(handle).open(&mut opened) else {
                 panic!("a value is unreadable")
             };
             let value = match value {

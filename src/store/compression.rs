@@ -260,12 +260,7 @@ impl Compression {
         // Without a lock, a tick could charge a footprint that it had read before a flush.
         let _families = self.families.lock();
         let now = self.footprint.load(Relaxed);
-        let before = self.charged.swap(now, Relaxed);
-        if now > before {
-            budget.charge(now - before);
-        } else if now < before {
-            budget.release(before - now);
-        }
+        budget.recharge(self.charged.swap(now, Relaxed), now);
     }
 
     /// Wakes the thread. Returns whether there is one.

@@ -61,6 +61,8 @@ pub struct Keyspace<'a> {
     known: KnownKey,
     /// Its hash, unless the command has several keys or none.
     only_key: Option<u64>,
+    /// The entry of that key, from [`Keyspace::is_hot`] until the command first uses the shard: then entries may move.
+    hot_entry: Option<u32>,
     /// What was evicted from other shards, to be freed when these are unlocked.
     garbage: Vec<Garbage>,
     /// When room was made last, some shards were skipped because others had locked them.
@@ -105,6 +107,7 @@ impl<'a> Keyspace<'a> {
             several,
             known: KnownKey::NONE,
             only_key: None,
+            hot_entry: None,
             garbage: Vec::new(),
             has_skipped: false,
             forbids_eviction: false,
@@ -168,6 +171,7 @@ impl<'a> Keyspace<'a> {
             if let Some(mut shard) = self.guards[index].take() {
                 shard.followers.writer = 0;
                 if !shard.garbage.is_empty() {
+                    shard.entries.compressed.segments.forget_fetched();
                     garbage.append(&mut shard.garbage);
                 }
             }
@@ -196,12 +200,12 @@ impl<'a> Keyspace<'a> {
     #[inline]
     pub fn set_key(&mut self, key: &[u8], hash: u64) {
         self.known.set(key, hash);
-        self.only_key = Some(hash);
+        (self.only_key, self.hot_entry) = (Some(hash), None);
     }
 
     /// Switches to a command that may write to all locked shards.
     pub fn clear_key(&mut self) {
-        self.only_key = None;
+        (self.only_key, self.hot_entry) = (None, None);
     }
 
     /// Creates the keyspace of a server that holds no keys: a coordinator.
@@ -307,10 +311,14 @@ impl<'a> Keyspace<'a> {
     /// Returns the shard and the entry of a key that is read.
     #[inline(always)]
     fn look_up(&mut self, key: &[u8]) -> Option<(&mut Shard, u32)> {
-        let is_quiet = self.is_quiet;
+        let (is_quiet, hot_entry) = (self.is_quiet, self.hot_entry);
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
-        let found = shard.find_to_read(hash, db, key, now, &store.budget);
+        debug_assert!(hot_entry.is_none() || hot_entry == shard.live_entry(hash, db, key, now));
+        let found = match hot_entry {
+            None => shard.find_to_read(hash, db, key, now, &store.budget),
+            known => known,
+        };
         let why = Fetch::Read { is_use: !is_quiet };
         let Some(handle) = found.and_then(|handle| shard.fetch(handle, why, now, &store.budget))
         else {
@@ -451,11 +459,13 @@ impl<'a> Keyspace<'a> {
     /// Sets when a key expires. Returns whether the key is there.
     ///
     /// # Errors
-    /// `OOM` if its shard has no cell left for an entry with an expiry time; then nothing is changed.
+    /// `OOM` if its shard has no cell left for an entry with an expiry time, or a value on disk would have to stay in
+    /// memory and has no room there; then nothing is changed.
     pub fn expire(&mut self, key: &[u8], expiry: Expiry) -> Result<bool, Error> {
         let (store, hash, db, now) = self.prepare(key);
         let budget = &store.budget;
         let crowded = store.pool.is_crowded();
+        let may_refuse = !self.admits_all && !self.is_copying;
         let shard = self.shard(hash);
         if crowded {
             shard.reclaim_runs(now, budget);
@@ -467,6 +477,10 @@ impl<'a> Keyspace<'a> {
                 || shard.is_covered_as(handle, !shard.entries.is_plain_string(handle))
         };
         if expiry == Expiry::Never && found.is_some_and(is_protected) {
+            let cold = found.and_then(|handle| shard.entries.cold(handle)).filter(|_| may_refuse);
+            if cold.is_some_and(|cold| !store.tier.can_protect(budget, cold.bytes())) {
+                return Err(Error::OutOfMemory);
+            }
             found = found.and_then(|handle| shard.fetch(handle, Fetch::Keep, now, budget));
         }
         let Some(handle) = found else { return Ok(false) };
@@ -594,6 +608,7 @@ impl<'a> Keyspace<'a> {
 
     #[inline]
     fn shard(&mut self, hash: u64) -> &mut Shard {
+        self.hot_entry = None;
         let shard = self.guards[shard_index(hash)].as_mut();
         #[allow(clippy::expect_used, reason = "a route that forgot to lock is a bug, not an input")]
         let shard = shard.expect("the shard of every declared key is locked");

@@ -7,6 +7,7 @@ mod directories;
 mod exempt;
 mod flush;
 mod journal;
+mod leaving;
 mod lookup;
 mod moments;
 mod objects;
@@ -17,12 +18,13 @@ mod sizes;
 mod uses;
 
 pub(super) use change::changed;
-pub(super) use cold::{Allowance, Fetch, Leaving};
+pub(super) use cold::Fetch;
 pub(super) use compress::{Effort, Job};
+pub(super) use leaving::{Allowance, Leaving, Round};
 pub(super) use moments::{Event, Unwalked};
 pub(crate) use moments::{Former, Preserver};
 
-use super::access::{KeyView, LazyValue, Outline};
+use super::access::{KeyView, Outline};
 use super::compression::Compression;
 use super::content::Content;
 use super::entry::Entries;
@@ -136,7 +138,9 @@ pub struct Shard {
     pub(super) buffer: Vec<u8>,
     /// Which values are still to be compressed.
     pub(super) backlog: compress::Backlog,
-    reported_cold: cold::Reported,
+    reported_cold: leaving::Reported,
+    /// The memory of the entries whose values are on their way to disk.
+    leaving_bytes: usize,
     pace: uses::Pace,
     pub(super) parts: Common,
 }
@@ -187,7 +191,8 @@ impl Shard {
             garbage: Vec::new(),
             buffer: Vec::new(),
             backlog: compress::Backlog::default(),
-            reported_cold: cold::Reported::default(),
+            reported_cold: leaving::Reported::default(),
+            leaving_bytes: 0,
             pace: uses::Pace::default(),
             parts,
         };
@@ -223,11 +228,7 @@ impl Shard {
             self.entries.decompress(handle);
         }
         let outline = self.outline(handle, now, budget);
-        outline.with(match outline.value {
-            LazyValue::Plain(value) => value,
-            LazyValue::Compressed(it) => it.what.value(&self.entries.compressed.buffer),
-            LazyValue::Cold(it) => it.what.value(&self.entries.compressed.buffer),
-        })
+        outline.with(self.entries.opened(outline.value))
     }
 
     /// Does the same, but decompresses and reads nothing.

@@ -2,23 +2,28 @@
 //!
 //! When memory is nearly full, a thread (`tier/spiller.rs`) moves the entries that the policy would evict next into a second
 //! eviction order, the **cold order**. It writes their values to disk (`disk.rs`), and leaves addresses in their place. An
-//! entry whose value is too small to gain by that, or of the wrong kind, joins the cold order as it is. So it lives as long
-//! as the others.
+//! entry whose value is too small to gain by that joins the cold order as it is. So it lives as long as the others.
 //!
-//! Evicting a cold entry frees only a few bytes. So keys are evicted from the cold order only when that takes half of the
-//! memory, or when its values take two thirds of `maxdisk`: the rest of the files is room for compaction.
+//! While the disk works, a write that lacks memory waits for the thread (`tier/room.rs`), even with shards locked
+//! (`tier/lending.rs`). Keys are evicted only from the cold order, in two cases. Either their values take two thirds of
+//! `maxdisk`: the rest of the files is room for compaction. Or the memory is **crowded**: the cold order and the indexes
+//! leave less than an eighth of the cache's memory to values in use.
 //!
 //! A command that needs a cold value *fetches* it (`shard/cold.rs`), and waits for the disk if it must. Mostly it need
-//! not, since whoever executes it has *read ahead* without a lock. A value that cannot be read is evicted.
+//! not, since whoever executes it has *read ahead* without a lock (`tier/reading.rs`). A value that cannot be read is evicted.
 
+mod lending;
+pub(super) mod reading;
 pub(super) mod room;
 mod spiller;
 #[cfg(test)]
 mod tests;
 
 use super::budget::Budget;
+use super::cold_value::Returning;
 use super::eviction::policy::Policy;
-use crate::disk::{Directory, Patience, Readers, Status};
+use crate::disk::{Directory, Patience, Status};
+use crate::store::cold_value::Readers;
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,8 +32,14 @@ use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use tokio::sync::Notify;
 
-/// The longest value that goes to disk. It must also fit 32 times into `maxdisk`.
-const VALUE_BYTES_MAX: u64 = 4 << 20;
+/// The largest value that goes to disk, by its size in memory. It must also fit three times into `maxdisk`.
+const VALUE_BYTES_MAX: u64 = 2 << 30;
+
+/// Memory is crowded if the cold order and the indexes take more than so many times what they leave to values in use.
+const CROWDED_FACTOR: i64 = 7;
+
+/// So many cold hashes with expired fields wait for the thread. The shards ask again for the others.
+const EXPIRING_MAX: usize = 4096;
 
 /// The thread keeps between one and two times this fraction of `maxmemory` free, within the following bounds.
 const HEADROOM_PART: u64 = 32;
@@ -78,6 +89,8 @@ pub(crate) struct Tier {
     /// The bytes that the drive may still get today.
     pub(crate) daily_bytes_left: AtomicU64,
     path: OnceLock<PathBuf>,
+    /// Why the store has no directory, although one was named.
+    pub(crate) unusable: OnceLock<String>,
     /// Until the thread takes it.
     directory: Mutex<Option<Directory>>,
     /// Starts the thread. It is set together with the directory.
@@ -90,19 +103,28 @@ pub(crate) struct Tier {
     pub(crate) status: Arc<Status>,
     pub(crate) readers: Arc<Readers>,
     pub(crate) counters: TierCounters,
-    /// The memory of the cold order, and what its values would take in addition, as the shards have last reported them.
+    /// As the shards have last reported them: the memory of the cold order, all their memory that no demotion can free,
+    /// and what the cold values would take in addition.
     order_bytes: AtomicU64,
+    fixed_bytes: AtomicU64,
     saved: AtomicU64,
+    /// The size of a large record that waits for room on disk.
+    incoming_bytes: AtomicU64,
+    expiring: Mutex<Vec<Returning>>,
+    /// The values of the last request that reads in steps.
+    pub(crate) in_steps: reading::InSteps,
+    pub(crate) scripts: reading::ScriptNeeds,
     /// The size of the largest write that waits for room.
     wanted: AtomicUsize,
     /// The shard that evicts next for lack of disk space.
     next_trimmed: AtomicUsize,
-    /// Counts the steps of the thread.
+    /// Counts the steps of the thread, and those in which memory was short and no entry could leave.
     steps: AtomicU64,
+    futile_steps: AtomicU64,
     stepped: Notify,
-    /// The longest that somebody has waited since the last step.
+    /// The longest that somebody has waited for progress since the last step.
     stalled_ms: AtomicU64,
-    /// The thread cannot make room now.
+    /// The disk takes no values now.
     is_blocked: AtomicBool,
     /// The last write has failed.
     is_failing: AtomicBool,
@@ -189,7 +211,7 @@ impl Tier {
 
     /// Returns whether the policy may evict a key, and so lets its value be on disk.
     pub(crate) fn may_evict(&self, expires: bool) -> bool {
-        self.policy() != Policy::NoEviction && (expires || !self.policy().is_volatile())
+        self.policy().may_evict(expires)
     }
 
     pub(crate) fn daily_bytes(&self) -> u64 {
@@ -214,6 +236,12 @@ impl Tier {
         if self.is_on() { Self::capacity_of(self.limit()) } else { 0 }
     }
 
+    /// Returns the same for a load. Values that must not be evicted may go to disk then, so the policy does not matter.
+    pub(crate) fn capacity_for_load(&self) -> u64 {
+        let is_usable = self.is_in_use() && !self.awaits_upgrade.load(Relaxed);
+        if is_usable { Self::capacity_of(self.limit()) } else { 0 }
+    }
+
     pub(crate) fn live_bytes(&self) -> u64 {
         self.status.live_bytes.load(Relaxed)
     }
@@ -225,13 +253,12 @@ impl Tier {
 
     /// Returns the same for a full disk, unless the keys of further values would find no room in memory.
     pub(crate) fn saved_when_full(&self, budget: &Budget) -> u64 {
-        let nearly_half = self.memory_limit(budget).saturating_sub(budget.exempt()) / 16 * 7;
-        let has_room = self.saved() > 0 && self.order_bytes.load(Relaxed) < nearly_half;
+        let has_room = self.saved() > 0 && !self.is_crowded_by(budget, -(self.headroom() as i64));
         self.saved() + if has_room { self.capacity().saturating_sub(self.live_bytes()) } else { 0 }
     }
 
-    pub(super) fn value_bytes_max(&self) -> usize {
-        (self.limit() / 32).min(VALUE_BYTES_MAX) as usize
+    pub(super) fn value_bytes_max(&self) -> u64 {
+        (self.limit() / 3).min(VALUE_BYTES_MAX)
     }
 
     /// Returns the memory limit that the thread works for; 0 if there is none.
@@ -256,10 +283,45 @@ impl Tier {
         self.shortfall(budget, bytes + 4 * self.headroom()) == 0
     }
 
-    /// Returns whether the cold order takes more than half of the cache's memory, and a margin.
-    fn is_crowded_by(&self, budget: &Budget, margin: usize) -> bool {
-        let half = self.memory_limit(budget).saturating_sub(budget.exempt()) / 2;
-        self.order_bytes.load(Relaxed).cast_signed() > (half + margin as u64).cast_signed()
+    /// Returns whether a cold value may return to memory, although others then go to disk. The thread never keeps enough
+    /// memory free for a large one, so that exceeds the limit until the thread has made room.
+    pub(super) fn finds_room_for(&self, budget: &Budget, bytes: usize) -> bool {
+        budget.has_spare(bytes)
+            || bytes > self.headroom() / 2
+                && budget.has_spare(0)
+                && (bytes as i64) < self.room(budget)
+                && self.makes_room(budget, Patience::CLIENT)
+    }
+
+    /// Returns how much memory is left for the values in use, given all that no demotion can free.
+    fn room(&self, budget: &Budget) -> i64 {
+        let allowed = match self.memory_limit(budget) {
+            0 => u64::MAX,
+            limit => budget.allowed_by(limit),
+        };
+        // No sum or multiple of the result overflows.
+        let allowed = allowed.min(1 << 56).cast_signed();
+        allowed - self.fixed_bytes.load(Relaxed).cast_signed() - budget.outside().cast_signed()
+    }
+
+    /// Returns whether memory would be crowded even if it were larger by a margin.
+    fn is_crowded_by(&self, budget: &Budget, margin: i64) -> bool {
+        let of_keys = self.order_bytes.load(Relaxed).cast_signed() + budget.outside().cast_signed();
+        of_keys > CROWDED_FACTOR * (self.room(budget) + margin)
+    }
+
+    /// Returns how many further bytes could stay in memory if all keys that may be evicted were.
+    fn room_to_protect(&self, budget: &Budget) -> u64 {
+        (self.room(budget) + self.order_bytes.load(Relaxed).cast_signed()).max(0) as u64
+    }
+
+    /// Returns whether cold values of so many bytes may become values that must not be evicted. Once such values take half
+    /// of the memory, further ones must not make cold keys go in their place.
+    pub(crate) fn can_protect(&self, budget: &Budget, bytes: usize) -> bool {
+        let leaves_half =
+            self.room_to_protect(budget) >= bytes as u64 + self.memory_limit(budget) / 2;
+        let margin = -((bytes + self.headroom()) as i64);
+        !budget.exceeds_ceiling(bytes) && (leaves_half || !self.is_crowded_by(budget, margin))
     }
 
     /// Returns whether lack of memory evicts from the cold order.
@@ -272,12 +334,21 @@ impl Tier {
         self.is_on()
             && !self.is_blocked.load(Relaxed)
             && self.stalled_ms.load(Relaxed) < patience.0
-            && (budget.is_receiving() || !self.is_crowded_by(budget, 0))
+            // Keys that have fitted elsewhere get all memory.
+            && if budget.is_receiving() {
+                self.room(budget) > 0
+            } else {
+                !self.is_crowded_by(budget, 0)
+            }
     }
 
     /// Returns whether the values on disk exceed their share of the files, so that keys must be evicted.
     pub(crate) fn is_overfull(&self) -> bool {
-        self.is_on() && self.live_bytes() > self.capacity()
+        self.is_on() && self.excess_on_disk() > 0
+    }
+
+    fn excess_on_disk(&self) -> u64 {
+        (self.live_bytes() + self.incoming_bytes.load(Relaxed)).saturating_sub(self.capacity())
     }
 
     /// Returns whether a further write of `bytes` bytes would make the tier evict keys.
@@ -309,13 +380,13 @@ impl Tier {
     /// Returns what is wrong and, after a colon, what to do.
     pub(crate) fn problem(&self) -> Option<String> {
         if !self.is_in_use() {
-            return None;
+            return self.unusable.get().filter(|_| self.maxdisk() > 0).cloned();
         }
         let (missing, stranded) = (self.missing_keys.load(Relaxed), self.stranded.load(Relaxed));
         let lasting = || {
             if stranded > 0 {
                 Some(format!(
-                    "{stranded} values that must not be evicted are on disk, and have no room in memory: raise maxmemory"
+                    "{stranded} values that must not be evicted are on disk, and have no room in memory: raise maxmemory, or let the policy evict them"
                 ))
             } else if self.maxdisk() > 0 && self.awaits_upgrade.load(Relaxed) {
                 Some("maxdisk has no effect at this feature level: when all servers run this release, run `larder cluster upgrade`".to_owned())
@@ -330,11 +401,21 @@ impl Tier {
         self.status.problem().or_else(lasting)
     }
 
-    /// Notes by how many bytes the memory of a shard's cold order has grown, and what its values would take.
-    pub(super) fn add(&self, order_bytes: isize, saved: isize) {
+    /// Notes by how many bytes the figures that a shard reports have grown.
+    pub(super) fn add(&self, order_bytes: isize, fixed_bytes: isize, saved: isize) {
         // A decrease wraps around, which is a subtraction.
         self.order_bytes.fetch_add(order_bytes as u64, Relaxed);
+        self.fixed_bytes.fetch_add(fixed_bytes as u64, Relaxed);
         self.saved.fetch_add(saved as u64, Relaxed);
+    }
+
+    /// Has the thread read a cold hash, and remove its expired fields.
+    pub(super) fn ask_for_expiry(&self, hash: Returning) {
+        let mut expiring = self.expiring.lock();
+        if expiring.len() < EXPIRING_MAX {
+            expiring.push(hash);
+        }
+        self.wake();
     }
 
     /// Has the thread look for values that must not stay on disk.

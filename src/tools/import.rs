@@ -15,6 +15,7 @@ mod indexes;
 mod input;
 mod lease;
 mod loader;
+mod outage;
 mod position;
 mod propagated;
 mod refetch;
@@ -29,6 +30,7 @@ mod snapshot;
 mod spool;
 mod target;
 mod wire;
+mod writes;
 
 pub(crate) use aof::read_appended;
 

@@ -30,7 +30,18 @@ impl SmallDisk {
     }
 
     pub fn mount_sized(directory: &str, size: &str) -> Option<SmallDisk> {
-        let script = "mount -t tmpfs -o size=$1 tmpfs \"$0\" && echo && exec cat";
+        SmallDisk::mount_with(directory, size, "true")
+    }
+
+    /// Mounts one that looks like a disk to `maxdisk`, which refuses a tmpfs.
+    pub fn mount_as_disk(directory: &str, size: &str) -> Option<SmallDisk> {
+        let overlay = r#"cd "$0" && mkdir l u w && mount -t overlay -o lowerdir=l,upperdir=u,workdir=w overlay "$0""#;
+        SmallDisk::mount_with(directory, size, overlay)
+    }
+
+    fn mount_with(directory: &str, size: &str, then: &str) -> Option<SmallDisk> {
+        let script =
+            &format!("mount -t tmpfs -o size=$1 tmpfs \"$0\" && {then} && echo && exec cat");
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-c", script, directory, size]);
         let holder = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?;

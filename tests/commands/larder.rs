@@ -173,6 +173,9 @@ fn epoch(cx: &mut Cx) {
     cx.int("LARDER PROTECTED 1", 0);
     cx.error("LARDER PROTECTED -1", "ERR value is not an integer or out of range");
     cx.arity("larder|protected", &["LARDER PROTECTED"]);
+    cx.ok("LARDER FITS maxmemory-policy noeviction");
+    cx.error("LARDER FITS maxmemory-policy noeviction maxmemory", "ERR syntax error");
+    cx.arity("larder|fits", &["LARDER FITS maxmemory"]);
     cx.arity("larder|epoch", &["LARDER EPOCH"]);
     cx.error(
         "AUTH larder-coordinator x",

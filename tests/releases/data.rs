@@ -12,7 +12,8 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 fn copy_of(cluster: &str) -> TempDir {
-    let dir = tempfile::tempdir().unwrap();
+    // Some have a `maxdisk`.
+    let dir = crate::util::directory_on_disk();
     let copied = Command::new("cp").arg("-rT").arg(recorded(cluster)).arg(dir.path()).status();
     assert!(copied.unwrap().success());
     dir

@@ -297,7 +297,7 @@ fn with_users_logs_and_a_full_cache() {
 #[test]
 fn with_values_on_disk() {
     let flags = "--appendonly yes --maxdisk 1gb --disk-at-once yes";
-    outlast(&Site::new(), flags, |_| {}, &[Fault::Kill, Fault::Stall]);
+    outlast(&Site::on_disk(), flags, |_| {}, &[Fault::Kill, Fault::Stall]);
 }
 
 #[test]

@@ -122,7 +122,7 @@ fn a_key_that_becomes_exempt_is_recorded_whole() {
 
 #[test]
 fn only_plain_strings_go_to_disk() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let server = site.alone("--maxmemory 4mb --maxdisk 64mb");
     let conn = &mut server.conn();
     let value = random_bytes(900);

@@ -528,7 +528,7 @@ fn a_server_answers_for_its_own_node_in_order_and_after_the_standby() {
 
 #[test]
 fn every_parameter_for_nodes_reaches_primaries_and_standbys() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let servers = site.three("");
     // The first value is not stored, since it replaces no stored one.
     let mut changes = vec![("save", String::new())];

@@ -102,7 +102,8 @@ fn cached_bytes(directory: &std::path::Path) -> u64 {
 #[test]
 fn files_do_not_stay_in_the_page_cache() {
     // The temporary directory may be in memory.
-    let (site, disk) = (Site::new(), tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
+    let (site, disk) =
+        (Site::on_disk(), tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
     let flags = format!("--dir {} --maxmemory 200mb --appendonly yes", disk.path().display());
     fs::write(disk.path().join("probe"), random_bytes(1 << 20)).unwrap();
     assert_eq!(cached_bytes(disk.path()), 1 << 20);

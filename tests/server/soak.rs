@@ -41,7 +41,8 @@ struct Soak {
 
 impl Soak {
     fn start(seed: u64) -> Soak {
-        let (sides, site) = (three_machines(), Site { network: "10.77.0".into(), ..Site::new() });
+        let (sides, site) =
+            (three_machines(), Site { network: "10.77.0".into(), ..Site::on_disk() });
         let random = fastrand::Rng::with_seed(seed);
         let mut soak = Soak { servers: Vec::new(), sides, site, random };
         soak.servers = [0, 1, 2].map(|at| soak.launch(at)).map(Starting::ready).into();

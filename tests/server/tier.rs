@@ -1,7 +1,9 @@
 //! With `maxdisk`, a server keeps many times the keys that fit into its memory.
 
 mod faults;
+mod mixture;
 mod promises;
+mod room;
 
 use super::types::{info, run};
 use super::*;
@@ -53,6 +55,19 @@ fn found(conn: &mut Conn, prefix: &str, numbers: Range<usize>, version: u64) -> 
     count
 }
 
+/// Returns the replies to the commands of a transaction.
+#[track_caller]
+fn transaction(conn: &mut Conn, lines: impl Iterator<Item = String>) -> Vec<Value> {
+    queue(conn, lines);
+    run(conn, "EXEC").items().to_vec()
+}
+
+fn queue(conn: &mut Conn, lines: impl Iterator<Item = String>) {
+    let lines = Vec::from_iter(lines);
+    run(conn, "MULTI");
+    pipe(conn, 0..lines.len(), |at| format!("{}\r\n", lines[at]).into_bytes());
+}
+
 fn stats(conn: &mut Conn) -> Json {
     serde_json::from_str::<Json>(&conn.cmd("LARDER STATS JSON disk").text()).unwrap()["disk"].take()
 }
@@ -79,7 +94,7 @@ fn file_bytes(path: &Path) -> u64 {
 
 #[test]
 fn a_server_holds_twenty_times_its_memory_and_says_so() {
-    let (site, page) = (Site::new(), free_addr());
+    let (site, page) = (Site::on_disk(), free_addr());
     let server = site.alone(&format!("--dir d {FLAGS} --metrics {page}"));
     let (conn, keys) = (&mut server.conn(), 2 * KEYS);
     write(conn, "key:", 0..keys, 0);
@@ -119,7 +134,7 @@ fn a_server_holds_twenty_times_its_memory_and_says_so() {
 
 #[test]
 fn only_commands_that_need_a_value_read_it() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let server =
         site.alone(&format!("--disk-dir other --maxdisk 64mb --disk-at-once yes {ALL_KEYS}"));
     let conn = &mut server.conn();
@@ -144,9 +159,12 @@ fn only_commands_that_need_a_value_read_it() {
         "SETEX k4 100 x",
         "MSET k5 x k6 x",
         "SET k7 x XX KEEPTTL",
+        "EVAL \"return redis.call('exists', KEYS[1]) + redis.call('del', KEYS[2])\" 2 k0 k8",
     ];
-    write(conn, "k", 0..8, 0);
+    write(conn, "k", 0..9, 0);
     without.iter().for_each(|line| drop(run(conn, line)));
+    write(conn, "k", 0..9, 0);
+    transaction(conn, without.into_iter().map(str::to_owned));
     assert_eq!(reads(conn), 0);
     assert!(!segments(&site.path("other")).is_empty());
 
@@ -157,7 +175,6 @@ fn only_commands_that_need_a_value_read_it() {
         ("SADD set abc", "SRANDMEMBER set"),
         ("ZADD sorted 1 abc", "ZRANDMEMBER sorted"),
         ("JSON.SET document $ '{\"f\":\"abc\"}'", "JSON.GET document .f"),
-        ("SET script abc", "EVAL \"return redis.call('get', KEYS[1])\" 1 script"),
     ];
     for (count, (create, read)) in (1..).zip(with) {
         run(conn, create);
@@ -165,13 +182,22 @@ fn only_commands_that_need_a_value_read_it() {
         wait_for(read, || reads(conn) == count);
     }
     assert_eq!(figure(conn, "blocking_reads"), 0);
+    // From its second run on, a script finds those of its keys read that it has needed before.
+    let script =
+        "EVAL \"redis.call('touch', KEYS[1]) return redis.call('get', KEYS[2])\" 2 hash string";
+    for count in 1..=3 {
+        let before = reads(conn);
+        assert_eq!(run(conn, script).text(), "abc");
+        wait_for(script, || reads(conn) > before || count > 1);
+        assert!(figure(conn, "blocking_reads") <= 1 && reads(conn) <= before + 1);
+    }
     // A key that a script has not declared is read all the same.
     assert_eq!(run(conn, "EVAL \"return redis.call('get', 'string')\" 0").text(), "abc");
 }
 
 #[test]
 fn waiting_clients_hold_a_bounded_number_of_values() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let server = site.alone("--dir d --maxmemory 16mb --maxdisk 400mb --disk-at-once yes");
     let (conn, large) = (&mut server.conn(), &mut vec![0; 1 << 20]);
     fastrand::fill(large);
@@ -185,8 +211,8 @@ fn waiting_clients_hold_a_bounded_number_of_values() {
         client.send_all(&lines);
         assert_eq!(client.read(), Value::Bulk(large[..1].to_vec()));
     }
-    // Each client has read one value, and all of them together 32 MB more.
-    assert!(reads(conn) <= 30 + 32, "{}", reads(conn));
+    // Each client has read one value, and all of them together 16 MB more.
+    assert!(reads(conn) <= 30 + 16, "{}", reads(conn));
     for _ in &clients {
         run(conn, "RPUSH queue job");
     }
@@ -199,7 +225,7 @@ fn waiting_clients_hold_a_bounded_number_of_values() {
 #[test]
 fn files_level_off_under_overwrites_deletions_and_expiries() {
     const MAXDISK: u64 = 24 << 20;
-    let site = Site::new();
+    let site = Site::on_disk();
     let server = site.alone("--dir d --maxmemory 4mb --maxdisk 24mb");
     let (conn, random) = (&mut server.conn(), &mut fastrand::Rng::with_seed(1));
     let mut versions = vec![0; 6000];
@@ -231,7 +257,7 @@ fn files_level_off_under_overwrites_deletions_and_expiries() {
 
 #[test]
 fn the_oldest_keys_are_evicted_when_disk_or_memory_is_full() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let server = site.alone("--dir d --maxmemory 4mb --maxdisk 16mb");
     let conn = &mut server.conn();
     write(conn, "key:", 0..KEYS, 0);
@@ -248,7 +274,7 @@ fn the_oldest_keys_are_evicted_when_disk_or_memory_is_full() {
 
 #[test]
 fn the_drive_gets_no_more_than_its_daily_budget() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let server = site.alone(&format!("--dir d {FLAGS} --disk-writes-per-day 10mb"));
     let conn = &mut server.conn();
     write(conn, "key:", 0..KEYS, 0);
@@ -263,7 +289,7 @@ fn the_drive_gets_no_more_than_its_daily_budget() {
 
 #[test]
 fn maxdisk_changes_at_run_time() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let server = site.alone("--dir d --maxmemory 4mb");
     let conn = &mut server.conn();
     for _ in 0..8 {
@@ -293,7 +319,7 @@ fn maxdisk_changes_at_run_time() {
 
 #[test]
 fn values_that_must_not_be_evicted_are_in_memory() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let flags = "--dir d --maxmemory 8mb --maxdisk 64mb --disk-at-once yes --noevict-prefixes job:";
     let server = site.alone(flags);
     let conn = &mut server.conn();
@@ -320,7 +346,7 @@ fn values_that_must_not_be_evicted_are_in_memory() {
 
 #[test]
 fn mistakes_are_explained() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let start = |flags: &str| site.run(&format!("server --bind @2 --port {PORT} {flags}"));
     fs::write(site.path("file"), "").unwrap();
     let server = site.alone(r#"--save "" --disk-dir taken --maxdisk 1gb"#);
@@ -334,6 +360,12 @@ fn mistakes_are_explained() {
         assert!(refused.code != Some(0) && refused.err.contains(advice), "{flags}: {refused:?}");
     }
     drop(server);
+    let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+    let in_memory = format!("--dir d --disk-dir {}", memory.path().display());
+    let refused = start(&format!("{in_memory} --maxdisk 1gb"));
+    assert!(refused.code == Some(2) && refused.err.contains("is in memory"), "{refused:?}");
+    let refused = site.alone(&in_memory).conn().cmd("CONFIG SET maxdisk 1gb").text();
+    assert!(refused.contains("give a --disk-dir on a disk"), "{refused}");
     let refused = site.alone(r#"--save """#).conn().cmd("CONFIG SET maxdisk 1gb").text();
     assert!(refused.contains("without --dir or --disk-dir"), "{refused}");
 }

@@ -1,10 +1,14 @@
 //! CONFIG: the parameters.
 
+mod room;
+
+pub(crate) use room::{check_room, fits, protects_keys};
+
 use crate::command::row::Context;
 use crate::command::users::{replace, require_password};
 use crate::config::file::{FILE, with_path};
 use crate::config::{
-    Access, Config, Effect, ExemptUse, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, Scope, Setting, Trait,
+    Access, Config, Effect, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, Scope, Setting, Trait,
     asks_for_log, find_named,
 };
 use crate::feature::Feature;
@@ -95,7 +99,9 @@ pub(crate) fn set(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    reconfigure(cx.server, changes(&cx.server.config, args)?)?;
+    let changes = changes(&cx.server.config, args)?;
+    check_room(cx.server, &changes, Some(cx.keyspace))?;
+    reconfigure(cx.server, changes)?;
     reply.ok();
     Ok(())
 }
@@ -104,7 +110,6 @@ pub(crate) fn set(
 /// hold for the whole process, whichever of its ports got the request.
 pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> Result<(), Error> {
     check_level(server, &mut changes)?;
-    check_room(server, &changes)?;
     if server.process.is_server() {
         let own = changes.extract_if(.., |(param, _)| param.is_of_cluster()).collect();
         reconfigure_process(&server.process, &changes)?;
@@ -136,22 +141,6 @@ pub(crate) fn reconfigure_process(
         sentinel
             .config
             .set_number_of(Setting::Maxclients, coordinator.config.number_of(Setting::Maxclients));
-    }
-    Ok(())
-}
-
-/// Refuses a `maxmemory` that is too low for the exempt keys of this node, or of this server's primaries. The leader checks
-/// the other nodes, but knows only what their last heartbeats have said.
-pub(super) fn check_room(server: &Server, changes: &[(&Param, &str)]) -> Result<(), Error> {
-    if !ExemptUse::outlasts(changes.iter().map(|(param, _)| param.name)) {
-        return Ok(());
-    }
-    let primaries = server.own_primaries();
-    for store in primaries.iter().flat_map(|node| &node.store).chain(&server.store) {
-        let used = ExemptUse { bytes: store.budget.exempt(), limit: store.budget.limit() };
-        for (param, value) in changes {
-            used.check_limit(param, value).map_err(|reason| failed(param.name, &reason))?;
-        }
     }
     Ok(())
 }

@@ -5,8 +5,10 @@ use crate::command::options::imported_form;
 use crate::command::row::Context;
 use crate::command::types::extensions::check_level;
 use crate::dump::{Assembly, Limits, OwnedValue, Unreadable};
+use crate::feature::Feature;
 use crate::resp::{Args, Error, Reply};
-use crate::state::{Arriving, NO_INTAKE};
+use crate::state::durability::replication::Kind;
+use crate::state::{Arriving, ImportTerms, NO_INTAKE, Server, split_token};
 use crate::stats::clock::{from_unix, stepped_ms};
 use crate::store::{Classes, Expiry, Leaves, Policy};
 use std::time::Duration;
@@ -14,23 +16,37 @@ use std::time::Duration;
 const LEASE_MAX: Duration = Duration::from_secs(600);
 
 /// `LARDER INTAKE token <BEGIN lease-ms time | RENEW time | FLUSH | FLUSHED | END>`. The reply changes if the node
-/// restarts, or loses keys of slots that move to it.
+/// restarts, or loses keys of slots that move to it. A standby that has taken over gives the same reply.
 pub(crate) fn intake(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (server, node, token) = (cx.server, cx.server.node().ok_or(NO_INTAKE)?, args.at(2));
+    let lost = server.member().map_or(0, |cluster| cluster.imports.lost());
+    let identity = || {
+        node.intake.peek(|it| format!("{} {}", it.terms.origin, lost - it.lost_before.min(lost)))
+    };
+    let before = identity();
+    // The coordinator's table may be old, or this standby is about to take over: the import may go on at the primary.
+    if before.is_none()
+        && !args.is(3, "BEGIN")
+        && server.member().is_some_and(|it| !it.is_serving())
+    {
+        return Err(Error::new("TRYAGAIN the node does not serve any slots at present"));
+    }
     match args.len() {
         6 if args.is(3, "BEGIN") => {
             let lease = Duration::from_millis(number(args.at(4))?).min(LEASE_MAX);
-            node.intake.begin(token, lease, from_unix(number(args.at(5))?))?;
+            let ((token, generation), time) = (split_token(token), from_unix(number(args.at(5))?));
+            let (token, origin) = (token.to_vec(), server.run_id.to_string());
+            node.intake.begin(ImportTerms { token, generation, lease, time, origin }, lost)?;
             // Blocked clients would pop what is imported.
             server.clients.end_waits();
         }
         5 if args.is(3, "RENEW") => {
             let time = from_unix(number(args.at(4))?);
-            node.intake.renew(token, |importer| importer.time = time)?;
+            node.intake.renew(token, |importer| importer.terms.time = time)?;
         }
         4 if args.is(3, "FLUSH") || args.is(3, "FLUSHED") => {
             node.intake.renew(token, |importer| importer.is_flushing = args.is(3, "FLUSH"))?;
@@ -41,6 +57,7 @@ pub(crate) fn intake(
             let (excess, tier) = (budget.excess(0), &node.store.tier);
             let is_spilling = tier.is_on() && !tier.is_full(budget, 0) && !tier.has_bad_disk();
             node.intake.end(&server.config, &server.pause, token)?;
+            note_import(server);
             // The last writes may have exceeded the limit, so that keys are evicted now.
             let evicts = budget.policy() != Policy::NoEviction;
             if excess > if evicts { 0 } else { tolerance } && !is_spilling {
@@ -49,10 +66,19 @@ pub(crate) fn intake(
         }
         _ => return Err(Error::SYNTAX),
     }
-    let lost = server.member().map_or(0, |cluster| cluster.imports.lost());
+    let identity = identity().inspect(|_| note_import(server)).or(before);
     reply.array(1);
-    reply.bulk(format!("{} {lost}", server.run_id).as_bytes());
+    reply.bulk(identity.unwrap_or_default().as_bytes());
     Ok(())
+}
+
+/// Tells the standby of a node which import is under way, if any.
+pub(crate) fn note_import(server: &Server) {
+    if let Some(node) =
+        server.node().filter(|_| server.metadata.supports(Feature::InheritedImports))
+    {
+        node.intake.note(|note| node.replication.note(Kind::Import, note));
+    }
 }
 
 /// `LARDER APPLY key token time command [arg ...]`. During an import, `node/intake.rs` executes the command instead.

@@ -62,7 +62,7 @@ pub(crate) fn edit(
         return Ok(Some(Edit::Unset(args.from(2).map(name).collect::<Result<_, _>>()?)));
     }
     let mut changes = changes(&server.config, args)?;
-    super::config::check_room(server, &changes)?;
+    super::config::check_room(server, &changes, None)?;
     check_features(server, &changes)?;
     let edit = edit_of(server, &changes);
     if edit.is_none()

@@ -81,8 +81,8 @@ struct Found(Contents, u64);
 
 impl KeyVisitor for Found {
     fn visit(&mut self, glimpse: Glimpse<'_>) {
-        let (outline, mut buffer) = (glimpse.outline(), Vec::new());
-        let Some(value) = outline.value.open(&mut buffer) else { return };
+        let (outline, mut opened) = (glimpse.outline(), Default::default());
+        let Some(value) = outline.value.open(&mut opened) else { return };
         let mut content = Vec::from(value.kind().name());
         match value {
             ValueRef::Collection(Collection::Hash(hash)) if hash.iter(self.1).next().is_none() => {

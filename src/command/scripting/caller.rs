@@ -3,17 +3,18 @@
 use super::attempt::{Attempt, Obstacle, UNDONE};
 use super::rules::{self, ARITY, KILLED, UNKNOWN};
 use crate::cluster::{Fence, SLOTS, slot_of};
+use crate::command::cold::{ColdChanges, returning_bytes};
 use crate::command::index::Index;
 use crate::command::room::make_room;
 use crate::command::row::{Command, Context};
 use crate::config::Setting;
-use crate::disk::Read;
 use crate::resp::{Args, Error, Output, Proto, Reply};
 use crate::script::{Flags, Host};
 use crate::spec::{Spec, flag};
 use crate::state::{Atomicity, Server, Trial};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::PrefetchStage;
+use crate::store::{ScriptNeeds, Steps, Store};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,9 +26,6 @@ const NOT_LOCAL: Error =
     Error::new("ERR Script attempted to access a non local key in a cluster node");
 const SEVERAL_SLOTS: Error =
     Error::new("ERR Script attempted to access keys that do not hash to the same slot");
-const UNREADABLE: Error = Error::new(
-    "ERR the value that this command would change could not be read from disk, so its key was evicted",
-);
 
 /// Milliseconds after which the attendant replies to coordinators while a script runs, and again each time. Otherwise,
 /// they would consider the node down.
@@ -73,8 +71,11 @@ pub(crate) struct ScriptHost<'c, 'a, 's> {
     /// Set while the script can be undone, and once it has to be.
     attempt: Option<Attempt>,
     obstacle: Option<Obstacle>,
-    /// The cold values that the running command changes.
-    values: Vec<Arc<Read>>,
+    /// The number of the keys that the request declares.
+    keys: usize,
+    cold: ColdChanges,
+    /// Set if the script reads declared keys from disk for which nobody has read ahead.
+    steps: Option<Arc<Steps>>,
 }
 
 impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
@@ -144,7 +145,9 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             fence,
             attempt,
             obstacle: None,
-            values: Vec::new(),
+            keys,
+            cold: ColdChanges::default(),
+            steps: None,
             index,
             cx,
         })
@@ -280,6 +283,29 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         }
     }
 
+    /// Notes which declared keys the script needs the cold values of, and prepares a command that needs such values.
+    #[inline(never)]
+    fn prepare_cold(&mut self, store: &Store, spec: &Spec, args: Args<'_>) -> Result<(), Error> {
+        let (db, keyspace) = (self.cx.session.db(), &mut *self.cx.keyspace);
+        let declared = || self.request.from(3).take(self.keys);
+        for key in spec.opened_keys(args) {
+            if keyspace.cold_bytes(db, key).is_none() {
+                continue;
+            }
+            let own = declared().take(ScriptNeeds::OTHERS).position(|it| it == key);
+            let number = own.unwrap_or(ScriptNeeds::OTHERS);
+            if number < self.keys
+                && store.tier.scripts.note(self.request.at(1), number)
+                && own.is_none()
+            {
+                let others = declared().skip(number).filter_map(|it| keyspace.cold_value(db, it));
+                self.steps = Some(store.tier.in_steps.begin(Vec::new(), others.collect()));
+            }
+        }
+        returning_bytes(keyspace, std::iter::once((db, spec, args)))?;
+        self.cold.prepare(keyspace, (db, spec, args))
+    }
+
     /// Checks whether the script may call a command now.
     fn admit(&mut self, id: u16, spec: &Command, args: Args<'_>) -> Result<(), Error> {
         rules::check_call(
@@ -292,17 +318,8 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         if spec.has(flag::WRITE) && !self.has_written {
             check_writable(self.cx.server)?;
         }
-        // The script may have seen that the key exists, and would leave a fragment of its value. This cannot happen to
-        // the keys that it has declared.
-        if spec.has(flag::WRITE)
-            && self.cx.server.store.as_ref().is_some_and(|it| it.tier.is_in_use())
-        {
-            let (db, keyspace, values) =
-                (self.cx.session.db(), &mut *self.cx.keyspace, &mut self.values);
-            values.clear();
-            if !spec.opened_keys(args).all(|key| keyspace.hold(db, key, values)) {
-                return Err(UNREADABLE);
-            }
+        if let Some(store) = self.cx.keyspace.store().filter(|it| it.tier.is_in_use()) {
+            self.prepare_cold(store, spec, args)?;
         }
         if spec.has(flag::DENYOOM) {
             self.cx.keyspace.db = self.cx.session.db();

@@ -3,6 +3,7 @@
 use super::combine::{distinct_values, fewer_values};
 use crate::command::options::{check_len, clamped, int, key, len, padding, range, room_to_grow};
 use crate::command::row::Context;
+use crate::command::types::together::read_together;
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
 use crate::store::{Classes, Effect, Expiry, Form, Keyspace, Leaves, Str};
@@ -268,7 +269,7 @@ pub(crate) fn bitop(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let operation = Operation::parse(args)?;
-    let values = cx.keyspace.read_all(args.from(3));
+    let values = read_together(cx.keyspace, args.from(3))?;
     let values = match operation {
         Operation::And | Operation::Or => distinct_values(&values),
         // A string and itself cancel out, but the result is as long.

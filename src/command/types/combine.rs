@@ -3,6 +3,7 @@
 
 use crate::collections::{Collection, SetRef, ZsetRef};
 use crate::command::row::{Combine, Context};
+use crate::command::types::together::read_together;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
 use crate::store::Value;
@@ -20,7 +21,7 @@ pub(crate) fn here(
     reply: &mut Reply<'_>,
     (keys, combine): (Keys, Combine),
 ) -> Result<(), Error> {
-    let values = cx.keyspace.read_all(keys.positions(args).map(|at| args.at(at)));
+    let values = read_together(cx.keyspace, keys.positions(args).map(|at| args.at(at)))?;
     combine(&values, args, reply)
 }
 

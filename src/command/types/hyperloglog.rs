@@ -4,6 +4,7 @@ use super::combine::{distinct_values, here};
 use crate::collections::hyperloglog::{Damaged, Mark, Registers, Sketch, SketchRef, keep_estimate};
 use crate::command::options::key;
 use crate::command::row::Context;
+use crate::command::types::together::read_together;
 use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
@@ -127,7 +128,7 @@ pub(crate) fn pfmerge(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let (registers, any_dense) = merged(&cx.keyspace.read_all(args.from(1)))?;
+    let (registers, any_dense) = merged(&read_together(cx.keyspace, args.from(1))?)?;
     let mut new = copy(cx, key(args))?.unwrap_or_default();
     new.replace(&registers, (!any_dense).then(|| sparse_max(cx)));
     put(cx, key(args), new)?;

@@ -6,6 +6,7 @@ use super::zset_algebra::{Source, only_in_first};
 use crate::collections::{Collection, Data, Set, SetRef};
 use crate::command::options::{key, key_count, limit, positive, put_result};
 use crate::command::row::Context;
+use crate::command::types::together::read_together;
 use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
@@ -374,7 +375,7 @@ fn store(
     algebra: Algebra,
 ) -> Result<(), Error> {
     let (target, most) = (args.at(1), intset_max(cx));
-    let values = cx.keyspace.read_all(args.from(2));
+    let values = read_together(cx.keyspace, args.from(2))?;
     let mut set = Set::new();
     let mut add = |member: &[u8]| {
         set.add(member, most);

@@ -6,6 +6,7 @@ use super::zsets::{limits, members};
 use crate::collections::{Collection, SetRef, Zset, ZsetRef, double};
 use crate::command::options::{int, limit};
 use crate::command::row::Context;
+use crate::command::types::together::read_together;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
 use crate::store::Value;
@@ -326,7 +327,7 @@ fn keep(
     algebra: Algebra,
 ) -> Result<(), Error> {
     let (limits, target, keys) = (limits(cx), args.at(1), key_count(args, 2)?);
-    let values = cx.keyspace.read_all(args.from(3).take(keys));
+    let values = read_together(cx.keyspace, args.from(3).take(keys))?;
     let query = Query::parse(args, 2, algebra, &values)?;
     let mut kept = Zset::new();
     for (member, score) in query.compute(&values)? {

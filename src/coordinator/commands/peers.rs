@@ -6,12 +6,13 @@
 
 use super::Retry;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
-use crate::command::{Found, Merge, config_changes, reconfigure};
+use crate::command::{Found, Merge, config_changes, protects_keys, reconfigure};
 use crate::config::{Setting, find};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::dial::Full;
 use crate::coordinator::backend::handshake::{Member, connect_member, text_of, within};
 use crate::coordinator::plan::Planned;
+use crate::feature::Feature;
 use crate::resp::Socket;
 use crate::resp::raw::{int, text};
 use crate::resp::{Args, ArgsBuf, Error};
@@ -128,6 +129,39 @@ impl Coordinator {
 }
 
 impl Coordinator {
+    /// Asks the primaries whether their keys would fit under a CONFIG SET that protects keys from eviction. A primary that
+    /// does not answer is skipped. Returns `None` once the request itself may run.
+    pub(super) fn ask_for_room(&self, call: &mut Call<'_>, args: Args<'_>) -> Option<Outcome> {
+        let is_protective = |at| find(args.at(at)).is_some_and(protects_keys);
+        let is_due = (2..args.len()).step_by(2).any(is_protective);
+        if !is_due || !call.server.metadata.supports(Feature::RoomChecks) {
+            return None;
+        }
+        let task = if let Some(Retry::Peers(task)) = Retry::take(call) {
+            task
+        } else {
+            let (cluster, routes) = (call.server.cluster_handle()?.clone(), self.router.routes());
+            let (mut nodes, own) = (members(&cluster, Role::Node)?, call.server.process.node_ids());
+            nodes.retain(|it| routes.table().nodes().contains(&it.addr) && !own.contains(&it.id));
+            if nodes.is_empty() {
+                return None;
+            }
+            let words = Vec::from_iter([&b"LARDER"[..], b"FITS"].into_iter().chain(args.from(2)));
+            let request = encoded(ArgsBuf::build(&words).args());
+            let patience =
+                Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
+            Task::spawn(call, async move {
+                let asked = nodes.iter().map(|node| ask(&cluster, node, &request, patience));
+                let mut answers = join_all(asked).await.into_iter().flatten();
+                match answers.find(|it| it.reply.starts_with(b"-ERR CONFIG SET failed")) {
+                    Some(refusal) => Err(Error::from(text_of(&refusal.reply))),
+                    None => Ok(Vec::new()),
+                }
+            })
+        };
+        task.result(call, Retry::Peers).err()
+    }
+
     /// Sends the nodes' parameters of a CONFIG SET that the cluster does not store, such as `save ""`, to the nodes without
     /// slots. Those that do not answer are skipped. Returns `None` once the request itself may run.
     pub(super) fn configure_standbys(

@@ -70,6 +70,8 @@ pub(super) struct Pairing {
     reversed_ms: u64,
     /// This standby has sealed, and its stream has left all keys.
     is_sealed_whole: bool,
+    /// This standby was promoted after its bad disk had cost it keys of its primary.
+    lacks_keys: bool,
 }
 
 impl Pairing {
@@ -87,6 +89,7 @@ impl Pairing {
             reversal: None,
             reversed_ms: 0,
             is_sealed_whole: false,
+            lacks_keys: false,
         }
     }
 
@@ -180,13 +183,13 @@ impl Driver {
         match self.pairing.writer {
             Writer::Own if is_deposed => self.depose(),
             Writer::Stream(of) if !matches!(duty, Duty::Receive { .. }) => {
-                if let (Duty::Receive { from, .. }, Duty::Promote { .. }) = (before, duty)
+                if let (Duty::Receive { from, .. }, Duty::Promote { .. }) = (before, duty) {
+                    self.pairing.lacks_keys = self.node.store.tier.forget_missing();
                     // The former primary would keep keys that this node lacks, and so would never delete.
-                    && !self.node.store.tier.forget_missing()
-                    && self.has_switched_over(from.id, of)
-                {
-                    self.pairing.reversal =
-                        Some((from.id, Reversal::begin(self.node.store.clone(), of)));
+                    if !self.pairing.lacks_keys && self.has_switched_over(from.id, of) {
+                        self.pairing.reversal =
+                            Some((from.id, Reversal::begin(self.node.store.clone(), of)));
+                    }
                 }
                 self.pairing.closing = Some(crate::task::spawn(self.node.replication.close()));
                 self.pairing.writer = Writer::Closing(of);
@@ -400,6 +403,7 @@ impl Driver {
             );
             self.node.saves.note_recovery(age_s);
         } else if is_standby {
+            inheritance::continue_import(&self.node, self.pairing.lacks_keys);
             self.node.completions.take_over();
             self.server.channels.take_over(self.server.now_us() / 1000);
         }

@@ -2,6 +2,7 @@
 //! have the same effects.
 
 use crate::cluster::failover::records::REPLY_BYTES_MAX;
+use crate::command::cold::{ColdChanges, needed_values, returning_bytes};
 use crate::command::{self, Action, Actor, Context, Found, REPEATED_BYTES_MAX, all, flag};
 use crate::feature::Feature;
 use crate::node::blocking;
@@ -62,6 +63,13 @@ fn lock<'a>(store: &'a Store, work: &Work, now: u64) -> Keyspace<'a> {
 pub(super) fn make_room(node: &NodeHandle, work: &Work, now: u64) -> Result<(), Error> {
     let requests = work.steps.iter().filter_map(|step| Some((step.db, request(step)?)));
     Ok(transaction::make_room(&node.server, requests, &mut lock(&node.store, work, now))?)
+}
+
+/// Refuses a branch that would bring back more cold values for good than fit into memory.
+pub(super) fn check_returning(node: &NodeHandle, work: &Work, now: u64) -> Result<(), Error> {
+    let requests = work.steps.iter().filter_map(|step| Some((step.db, request(step)?)));
+    let writes = requests.map(|(db, (found, args))| (db, &found.row.spec, args));
+    returning_bytes(&mut lock(&node.store, work, now), writes).map(drop)
 }
 
 /// Returns the keys that a former standby writes without their evicted originals. They stay evicted, rather than get a
@@ -126,16 +134,18 @@ pub(super) fn apply(
     keyspace.defer_eviction();
     for ((db, key), original) in work.originals.drain() {
         keyspace.db = db;
-        // The value may have gone to disk meanwhile.
-        keyspace.hold(db, &key, &mut work.values);
         if !keyspace.contains(&key) {
             keyspace.put_back(&key, original);
-            if !keyspace.hold(db, &key, &mut work.values) {
-                work.missing.insert((db, key));
-            }
         }
     }
     let fragments = fragments(&work);
+    let mut cold = store.tier.is_in_use().then(ColdChanges::default);
+    let _steps = cold.is_some().then(|| {
+        let requests = work.steps.iter().filter_map(|step| Some((step.db, request(step)?)));
+        let mut values = needed_values(&mut keyspace, requests);
+        values.retain(|value| value.as_ref().known_read().is_none());
+        (!values.is_empty()).then(|| store.tier.in_steps.begin(Vec::new(), values))
+    });
     // A flush tells nodes that copy keys here by which table it was routed.
     let announced = server.member().filter(|_| keyspace.holds_all());
     announced.inspect(|cluster| cluster.announce(client.id, epoch));
@@ -165,7 +175,8 @@ pub(super) fn apply(
         let has_room = start - member_start <= bytes_max && start <= REPEATED_BYTES_MAX;
         let request =
             request(&step).filter(|(found, _)| has_room || !found.row.has(flag::READONLY));
-        let output = request.map(|request| apply_step(&mut cx, request, &step, stats));
+        let output =
+            request.map(|request| apply_step(&mut cx, request, &step, (stats, cold.as_mut())));
         match step.reply.take().or(output) {
             _ if !step.is_queued => {}
             Some(mut output) if has_room => reply.append(&mut output),
@@ -177,7 +188,7 @@ pub(super) fn apply(
         }
     }
     grant_leases(&mut cx, store, &mut granted);
-    for (db, key) in fragments {
+    for (db, key) in fragments.into_iter().chain(cold.into_iter().flat_map(|it| it.lost)) {
         cx.keyspace.db = db;
         cx.keyspace.remove(&key);
     }
@@ -235,11 +246,16 @@ fn apply_step(
     cx: &mut Context<'_, '_>,
     (found, args): (Found, Args<'_>),
     step: &Step,
-    stats: &WorkerStats,
+    (stats, cold): (&WorkerStats, Option<&mut ColdChanges>),
 ) -> Output {
     (cx.keyspace.db, cx.keyspace.admits_all) = (step.db, true);
     if found.row.has(flag::DENYOOM) {
         command::make_room(cx.server, cx.keyspace, found.row, args).ok();
+    }
+    if let Some(Err(error)) = cold.map(|it| it.prepare(cx.keyspace, (step.db, found.row, args))) {
+        let mut output = Output::default();
+        Reply::new(&mut output, step.proto).error(&error);
+        return output;
     }
     cx.keyspace.is_muted = !step.events.is_empty();
     // PFMERGE, unlike the others that store a whole value, counts as changing the one that is there.

@@ -4,11 +4,13 @@
 use super::apply::{execute, request};
 use super::{condense, listing};
 use crate::cluster::slot_of;
+use crate::command::cold::{ColdChanges, returning_bytes};
 use crate::command::{Action, Context, Found, Route, flag, glob_matches, lookup};
 use crate::config::Setting;
 use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf, Error, Output, Reply, parse_int};
 use crate::server::{Call, Server};
+use crate::spec::Spec;
 use crate::state::Topic;
 use crate::state::transactions::ledger::{Layer, Step, Work};
 use crate::store::{Access, DATABASES_MAX, FillLease, Keyspace, Store, Stored};
@@ -17,6 +19,13 @@ use std::collections::BTreeSet;
 /// About how much memory a key takes in the tables of a branch, and the most that the clone of a value takes.
 const KEY_BYTES: usize = 256;
 const CLONE_BYTES_MAX: usize = 8 << 10;
+
+/// The drafts of a branch may change so many bytes of cold values, or a single larger one.
+const RETURNED_BYTES_MAX: usize = 32 << 20;
+const TOO_MANY_COLD: Error = Error::new(
+    "ERR a script across nodes may change 32 MB of values on disk at each node: split it, or colocate its keys; \
+     nothing was executed",
+);
 
 pub(super) fn check_size(server: &Server, work: &mut Work) -> Result<(), Error> {
     let bytes_max = server.config.number_of(Setting::ClientQueryBufferLimit) as usize;
@@ -183,13 +192,35 @@ impl<'a> Drafter<'a, '_> {
         let mut scratch = self.scratch.lock_all(0, self.now());
         let before: usize = keys.iter().map(|&(db, key)| self.load(&mut scratch, db, key)).sum();
         let leases = self.load_leases(found, &keys);
-        let output = self.execute(&mut scratch, request, (step, step.db));
+        let mut cold = ColdChanges::default();
+        let output = (self.prepare_cold(&mut scratch, &mut cold, (step.db, found.row, args)))
+            .map(|()| self.execute(&mut scratch, request, (step, step.db)));
         self.unload_leases(leases);
         let after: usize = keys.iter().map(|&(db, key)| self.unload(&mut scratch, db, key)).sum();
         // A draft shares the memory of its original, so shrinking frees only what drafts have added.
         let grown = (self.work.grown + after).saturating_sub(before);
         self.work.bytes = self.work.bytes + grown - std::mem::replace(&mut self.work.grown, grown);
-        Ok(output)
+        output
+    }
+
+    /// Reads the cold values that a draft changes. They stay in memory until the commit, so there is a limit.
+    fn prepare_cold(
+        &mut self,
+        scratch: &mut Keyspace<'_>,
+        cold: &mut ColdChanges,
+        request: (u8, &Spec, Args<'_>),
+    ) -> Result<(), Error> {
+        if !self.store.tier.is_in_use() {
+            return Ok(());
+        }
+        let (bytes, before) =
+            (returning_bytes(scratch, [request].into_iter())?, self.work.returned_bytes);
+        if bytes > 0 && before > 0 && before + bytes > RETURNED_BYTES_MAX {
+            return Err(TOO_MANY_COLD);
+        }
+        self.work.returned_bytes += bytes;
+        self.work.bytes += bytes;
+        cold.prepare(scratch, request)
     }
 
     /// Puts the fill leases of keys into the scratch store. An attempt may be given up, so it changes none in the store.

@@ -1,14 +1,15 @@
 //! Lets a connection wait for the disk tier (`node/cold.rs`), and meanwhile reads the cold values of its next requests.
 
 use super::Connection;
+use crate::command::cold::needed_keys;
 use crate::command::{PredictedSession, Runner, lookup};
-use crate::disk::Read;
 use crate::resp::Decoder;
 use crate::server::dispatch::Service;
 use crate::server::timers::sleep;
 use crate::state::transactions::ledger::verb::Verb;
 use crate::state::{Client, DiskNeed};
-use crate::store::Store;
+use crate::store::Read;
+use crate::store::{Reading, Store};
 use crate::task::spawn_local;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -17,10 +18,18 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 const AHEAD_MAX: usize = 256;
 pub(super) const AHEAD_BYTES_MAX: usize = 4 << 20;
 
-/// Wakes a connection when reads have ended.
-pub(super) fn wake_after(reads: Vec<Arc<Read>>, client: Arc<Client>) {
+/// Wakes a connection when the values of a request that is due have been read, and the `others` too.
+pub(super) fn wake_after(
+    due: Option<(Arc<Store>, Arc<Reading>)>,
+    others: Vec<Arc<Read>>,
+    client: Arc<Client>,
+) {
     spawn_local(async move {
-        for read in reads {
+        let _turn = match &due {
+            Some((store, due)) if !due.has_begun() => store.tier.readers.turn(due.bytes()).await,
+            _ => None,
+        };
+        for read in due.iter().flat_map(|(_, due)| due.begin()).chain(&others) {
             read.ended(sleep).await;
         }
         client.wake();
@@ -35,15 +44,18 @@ impl<S: Service> Connection<S> {
         let Some(mut disk) = self.session.disk.take() else { return };
         let client = self.session.client.clone();
         match disk.new.take() {
-            Some((store, DiskNeed::Values(mut reads))) => {
+            Some((store, DiskNeed::Values(due))) => {
+                let mut reads = Vec::new();
                 self.read_ahead(&store, (self.session.db(), &self.input), &mut reads);
                 // The earlier reads may be for later requests, if the process has several nodes.
                 let bytes: usize = disk.reads.iter().chain(&reads).map(|read| read.bytes()).sum();
                 disk.reads.retain(|_| bytes <= AHEAD_BYTES_MAX);
                 disk.reads.extend_from_slice(&reads);
-                wake_after(reads, client);
+                disk.end_request();
+                wake_after(Some((store, due)), reads, client);
             }
             Some((store, DiskNeed::Room(bytes))) => {
+                disk.limit_held();
                 let has_had_room =
                     disk.has_had_room.insert(Arc::new(AtomicBool::new(false))).clone();
                 spawn_local(async move {
@@ -53,7 +65,7 @@ impl<S: Service> Connection<S> {
                 });
             }
             None if self.gate == super::Gate::Open => return,
-            None => {}
+            None => disk.limit_held(),
         }
         self.session.disk = Some(disk);
     }
@@ -81,8 +93,8 @@ impl<S: Service> Connection<S> {
                     (found.runner == Runner::TxnStep).then(|| Verb::command_in(args)).flatten();
                 let (db, args) = inner.unwrap_or((predicted.db, args));
                 let found = inner.and_then(|_| lookup(args).ok()).unwrap_or(found);
-                for key in found.row.opened_keys(args) {
-                    if bytes >= AHEAD_BYTES_MAX || !store.tier.readers.has_room_ahead() {
+                for key in needed_keys(store, found, args) {
+                    if bytes >= AHEAD_BYTES_MAX || !store.tier.readers.has_room_ahead(0) {
                         return;
                     }
                     reads

@@ -11,13 +11,14 @@ use super::batch::{Progress, Request};
 use super::cold::{AHEAD_BYTES_MAX, wake_after};
 use super::{Connection, Gate};
 use crate::command::{Action, Found, Group, Route, Runner, flag, lookup, queued, script_named};
-use crate::disk::Read;
 use crate::resp::Args;
 use crate::server::dispatch::Service;
 use crate::server::input::Input;
 use crate::slot::slot_of;
 use crate::state::transactions::ledger::verb::Verb;
 use crate::state::{Atomicity, DiskNeed, PARKED, Queue, RESUMED, Trial};
+use crate::store::Read;
+use crate::store::{Reading, Store};
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -47,6 +48,8 @@ struct Parked {
     client: u64,
     writes: bool,
     chain: Option<Chain>,
+    /// The values that it waits for, if it was due, and otherwise those that were read ahead.
+    due: Option<(Arc<Store>, Arc<Reading>)>,
     reads: Vec<Arc<Read>>,
     /// Nobody waits for its reads yet.
     is_new: bool,
@@ -54,8 +57,14 @@ struct Parked {
 
 impl Parked {
     fn bytes(&self) -> usize {
-        let values: usize = self.reads.iter().map(|read| read.bytes()).sum();
+        let due = self.due.iter().map(|(_, due)| due.bytes());
+        let values: usize = self.reads.iter().map(|read| read.bytes()).chain(due).sum();
         self.encoded.len() + self.queue.as_ref().map_or(0, |queue| queue.bytes) + values
+    }
+
+    fn has_values(&self) -> bool {
+        self.reads.iter().all(|read| read.has_ended())
+            && self.due.iter().all(|(_, due)| due.has_ended())
     }
 
     fn is_write_of(&self, client: u64) -> bool {
@@ -176,11 +185,7 @@ impl<S: Service> Connection<S> {
         let follows_write = !found.row.has(flag::READONLY) && self.has_parked_write();
         if is_chained || follows_write || slots.iter().any(|slot| parking.slots.contains_key(slot))
         {
-            return if self.park(request, slots, Vec::new()) {
-                Turn::IsParked
-            } else {
-                Turn::Waits
-            };
+            return if self.park(request, slots, None) { Turn::IsParked } else { Turn::Waits };
         }
         if found.action == Action::TryScript {
             self.end_chain();
@@ -200,13 +205,13 @@ impl<S: Service> Connection<S> {
                 .server
                 .store
                 .as_ref()
-                .filter(|_| parked.reads.is_empty() && parking.bytes < BYTES_MAX)
+                .filter(|_| parked.due.is_none() && parking.bytes < BYTES_MAX)
             {
                 self.read_ahead(store, (parked.db, &parked.encoded), &mut parked.reads);
                 parking.bytes += parked.reads.iter().map(|read| read.bytes()).sum::<usize>();
             }
-            if !parked.reads.is_empty() {
-                wake_after(parked.reads.clone(), self.session.client.clone());
+            if parked.due.is_some() || !parked.reads.is_empty() {
+                wake_after(parked.due.clone(), parked.reads.clone(), self.session.client.clone());
             }
         }
         self.parking = Some(parking);
@@ -227,20 +232,23 @@ impl<S: Service> Connection<S> {
             && session.gate().is_some_and(|gate| gate.takes_late_replies())
             && self.worker.server.atomicity() != Atomicity::Strict;
         let need = session.disk.as_ref().and_then(|it| it.new.as_ref()).filter(|_| may_park);
-        let (Some((_, DiskNeed::Values(reads))), Some(found)) = (need, request.found) else {
+        let (Some((store, DiskNeed::Values(due))), Some(found)) = (need, request.found) else {
             return false;
         };
         let args = self.decoder.args(&self.input[request.at..], &request.decoded);
-        let (Order::BySlots(slots), reads) = (self.order_of(found, args), reads.clone()) else {
-            return false;
-        };
-        let is_parked = self.park(request, slots, reads);
+        let Order::BySlots(slots) = self.order_of(found, args) else { return false };
+        let is_parked = self.park(request, slots, Some((store.clone(), due.clone())));
         self.session.disk.take_if(|_| is_parked);
         is_parked
     }
 
     /// Returns false if too many are parked.
-    fn park(&mut self, request: &Request, slots: Slots, reads: Vec<Arc<Read>>) -> bool {
+    fn park(
+        &mut self,
+        request: &Request,
+        slots: Slots,
+        due: Option<(Arc<Store>, Arc<Reading>)>,
+    ) -> bool {
         let (parking, session) = (self.parking.get_or_insert_default(), &mut self.session);
         let Some(found) = request
             .found
@@ -273,7 +281,8 @@ impl<S: Service> Connection<S> {
             number: session.client.recorder.get().map_or(0, |recorder| recorder.number()),
             slots,
             chain,
-            reads,
+            due,
+            reads: Vec::new(),
             is_new: true,
         };
         parked.slots.iter().for_each(|&slot| *parking.slots.entry(slot).or_default() += 1);
@@ -297,9 +306,7 @@ impl<S: Service> Connection<S> {
             let is_shared = |slot: &u16| parking.slots.get(slot) != Some(&1);
             let may_follow =
                 parked.chain.is_some() || parked.writes || parked.slots.iter().any(is_shared);
-            if !parked.reads.iter().all(|read| read.has_ended())
-                || may_follow && earlier.iter().any(|it| parked.follows(it))
-            {
+            if !parked.has_values() || may_follow && earlier.iter().any(|it| parked.follows(it)) {
                 at += 1;
                 continue;
             }
@@ -338,7 +345,9 @@ impl<S: Service> Connection<S> {
         let (last_command, disk) =
             (std::mem::take(&mut self.last_command), self.session.disk.take());
         // The requests around it wait for room in memory, which is enough.
-        self.session.disk.get_or_insert_default().has_had_room = Some(Arc::new(true.into()));
+        let own = self.session.disk.get_or_insert_default();
+        own.has_had_room = Some(Arc::new(true.into()));
+        own.reading = parked.due.as_ref().map(|(_, due)| due.clone());
         self.swap_state(parked);
         let before = {
             let mut replies = self.replies.borrow_mut();
@@ -357,11 +366,11 @@ impl<S: Service> Connection<S> {
             self.replies.borrow_mut().writer().truncate(before);
         }
         // Compaction may have moved a value, or a request that was parked behind another one has a cold value of its own.
-        if let Some((_, DiskNeed::Values(reads))) =
+        if let Some((store, DiskNeed::Values(due))) =
             self.session.disk.take().and_then(|disk| disk.new)
         {
-            parked.reads.clone_from(&reads);
-            wake_after(reads, self.session.client.clone());
+            parked.due = Some((store, due));
+            wake_after(parked.due.clone(), Vec::new(), self.session.client.clone());
         }
         self.swap_state(parked);
         parked.encoded = std::mem::replace(&mut self.input, input).into_rest();

@@ -75,7 +75,7 @@ impl Table {
 
     /// Forgets the values that were read together.
     pub(in crate::store) fn close_together(&mut self) {
-        self.together = HashMap::new();
+        (self.together, self.segments.together) = Default::default();
     }
 }
 
@@ -141,41 +141,56 @@ impl Entries {
         }
     }
 
-    /// Puts the bytes of a compressed value into the buffer, or those of a cold one that was just fetched. Returns its type
-    /// byte.
+    /// Puts the bytes of a value into the buffer, if the value is compressed. Returns its type byte.
     pub(in crate::store) fn decompress(&mut self, handle: u32) -> Option<TypeByte> {
         let mut buffer = std::mem::take(&mut self.compressed.buffer);
         let compressed = self.compressed(handle).inspect(|it| it.decompress(&mut buffer));
-        let what = compressed.map(|it| it.what).or_else(|| self.open_cold(handle, &mut buffer));
+        let what = compressed.map(|it| it.what);
         self.compressed.buffer = buffer;
         what
     }
 
-    /// Returns the value, decompressed if necessary.
+    /// Returns the value, decompressed if necessary. A cold one must have been fetched.
     #[inline]
     pub(in crate::store) fn open(&mut self, handle: u32) -> ValueRef<'_> {
-        match self.is_lazy(handle).then(|| self.decompress(handle)).flatten() {
-            Some(what) => what.value(&self.compressed.buffer),
-            None => self.value(handle),
+        if self.is_lazy(handle) {
+            self.decompress(handle);
+        }
+        self.opened(self.lazy(handle))
+    }
+
+    /// Returns a value that has just been decompressed or fetched, if it needs that.
+    #[inline]
+    pub(in crate::store) fn opened<'a>(&'a self, value: LazyValue<'a>) -> ValueRef<'a> {
+        match value {
+            LazyValue::Plain(value) => value,
+            LazyValue::Compressed(it) => it.what.value(&self.compressed.buffer),
+            LazyValue::Cold(it) => self.fetched(it),
         }
     }
 
-    /// Decompresses a value for [`Entries::opened_together`].
+    /// Decompresses a value for [`Entries::opened_together`], or keeps one that has just been fetched.
     pub(in crate::store) fn open_together(&mut self, handle: u32) {
-        if !self.compressed.together.contains_key(&handle) && self.decompress(handle).is_some() {
+        if self.is_cold(handle) {
+            let Segments { fetched, together, .. } = &mut self.compressed.segments;
+            together.extend(fetched.clone().map(|read| (handle, read)));
+        } else if !self.compressed.together.contains_key(&handle)
+            && self.decompress(handle).is_some()
+        {
             self.compressed.together.insert(handle, std::mem::take(&mut self.compressed.buffer));
         }
     }
 
-    pub(in crate::store) fn opened_together(&self, handle: u32) -> ValueRef<'_> {
-        match self.lazy(handle) {
+    pub(in crate::store) fn opened_together(&self, handle: u32) -> Option<ValueRef<'_>> {
+        Some(match self.lazy(handle) {
             LazyValue::Plain(value) => value,
             LazyValue::Compressed(it) => it.what.value(&self.compressed.together[&handle]),
-            LazyValue::Cold(it) => it.what.value(&self.compressed.together[&handle]),
-        }
+            LazyValue::Cold(it) => it.value(self.compressed.segments.together[&handle].value()?),
+        })
     }
 
-    /// Returns the number of bytes that an entry takes in memory without compression. It depends on lengths alone.
+    /// Returns the number of bytes that an entry takes in memory without compression. Only for a cold object does that
+    /// depend on more than lengths.
     pub(in crate::store) fn full_charge(&self, handle: u32) -> usize {
         if !self.is_lazy(handle) {
             return self.charge(handle);
@@ -183,7 +198,8 @@ impl Entries {
         let (what, len) = match self.lazy(handle) {
             LazyValue::Plain(_) => return self.charge(handle),
             LazyValue::Compressed(it) => (it.what, it.len()),
-            LazyValue::Cold(it) => (it.what, it.len),
+            LazyValue::Cold(it) if it.shape.object.is_some() => return it.bytes(),
+            LazyValue::Cold(it) => (it.shape.what, it.shape.len),
         };
         self.charge_for_len(handle, len, what != TypeByte::of_string(Default::default()))
     }
@@ -203,10 +219,17 @@ impl Entries {
         self.full_charge(handle)
     }
 
-    fn charge_for_len(&self, handle: u32, len: usize, is_typed: bool) -> usize {
-        let meta = self.meta(handle);
-        let full = Meta::for_lengths(meta.key_len(), len, 0, meta.expires(), is_typed);
-        cell_size(full.len()) + if full.is_large() { string_charge(len) } else { 0 }
+    /// Returns the number of bytes that an entry would take with a value of this length.
+    pub(in crate::store) fn charge_for_len(
+        &self,
+        handle: u32,
+        len: usize,
+        is_typed: bool,
+    ) -> usize {
+        let (key_len, expires) = (self.key(handle).len(), self.meta(handle).expires());
+        let full = Meta::for_lengths(key_len, len, 0, expires, is_typed);
+        let long_key = if full.has_long_key() { string_charge(key_len) } else { 0 };
+        cell_size(full.len()) + long_key + if full.is_large() { string_charge(len) } else { 0 }
     }
 
     /// Adds an entry to the counters if it is compressed or cold, or with -1 subtracts it.

@@ -24,6 +24,20 @@ impl Eviction {
         }
     }
 
+    /// Returns the memory of the entries in the other lists.
+    pub(in crate::store) fn bytes_to_demote(&self) -> usize {
+        [list::SMALL, self.current(), self.former()]
+            .map(|it| self.order.ends(it).bytes)
+            .iter()
+            .sum()
+    }
+
+    /// Makes an entry the last one to leave the other lists.
+    pub(in crate::store) fn pass_over(&mut self, entries: &mut Entries, handle: u32) {
+        self.order.unlink(entries, handle);
+        self.order.push_newest(entries, self.current(), handle);
+    }
+
     /// Moves an entry to the cold order. Keys that arrive from elsewhere come in no order, so with `is_by_age` the entry
     /// gets the place of its idle time.
     pub(in crate::store) fn demote(

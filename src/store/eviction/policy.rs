@@ -92,6 +92,11 @@ impl Policy {
         matches!(self, AllkeysLfu | VolatileLfu)
     }
 
+    /// Returns whether it may evict a key that is not exempt.
+    pub(crate) fn may_evict(self, expires: bool) -> bool {
+        self != Policy::NoEviction && (expires || !self.is_volatile())
+    }
+
     /// Returns whether it evicts only keys that expire.
     pub fn is_volatile(self) -> bool {
         matches!(self, VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl)

@@ -45,9 +45,13 @@ impl Keyspace<'_> {
         keys: impl Iterator<Item = &'k [u8]> + Clone,
     ) -> Vec<Option<Value<'_>>> {
         // First count the accesses and remove expired keys, which needs mutable access.
+        let mut reads = Vec::new();
         for key in keys.clone() {
-            if let Some((shard, _)) = self.look_up(key) {
+            if let Some((shard, handle)) = self.look_up(key) {
                 shard.entries.compressed.close_together();
+                if shard.entries.is_cold(handle) {
+                    reads.push(shard.entries.compressed.segments.fetched.clone());
+                }
             }
         }
         for key in keys.clone() {
@@ -63,9 +67,8 @@ impl Keyspace<'_> {
         // While writes are paused, expired keys are still there.
         let live = |key| {
             let (shard, handle) = keyspace.entry(key)?;
-            shard
-                .is_live(handle, keyspace.now)
-                .then(|| shard.entries.opened_together(handle).core())
+            let value = shard.is_live(handle, keyspace.now).then_some(handle);
+            Some(shard.entries.opened_together(value?)?.core())
         };
         keys.map(live).collect()
     }

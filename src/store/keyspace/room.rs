@@ -1,7 +1,6 @@
 //! Makes room for writes: evicts down to the memory limit, or refuses.
 
 use super::Keyspace;
-use super::atomic::overdraft;
 use crate::disk::Patience;
 use crate::store::compression::Urgency;
 use crate::store::eviction::tails::FEW;
@@ -118,10 +117,7 @@ impl Keyspace<'_> {
             return Ok(());
         }
         // Writes wait for the disk before they begin. This is for those that turn out to be larger than expected.
-        if store.tier.makes_room(budget, Patience::CLIENT)
-            && (budget.is_receiving() || budget.excess(need) <= overdraft(budget))
-        {
-            store.tier.ask_for(need);
+        if self.leaves_room_to_disk(need) {
             return Ok(());
         }
         let urgency = if budget.is_receiving() { Urgency::LastResort } else { Urgency::Ahead };
@@ -147,6 +143,9 @@ impl Keyspace<'_> {
             if more == 0 {
                 let turns = [self.older_than(home), home, !home];
                 more = turns.into_iter().map(|shards| self.evict_from(shards, need)).sum();
+            }
+            if budget.excess(need) > 0 && self.leaves_room_to_disk(need) {
+                return Ok(());
             }
             freed += more;
             let is_enough =
@@ -180,7 +179,8 @@ impl Keyspace<'_> {
     /// it runs.
     pub fn free_garbage(&mut self) {
         let mut garbage = std::mem::take(&mut self.garbage);
-        for shard in self.guards.iter_mut().flatten() {
+        for shard in self.guards.iter_mut().flatten().filter(|it| !it.garbage.is_empty()) {
+            shard.entries.compressed.segments.forget_fetched();
             garbage.append(&mut shard.garbage);
         }
         if let Some(store) = self.store {
@@ -192,6 +192,13 @@ impl Keyspace<'_> {
     pub(in crate::store) fn evict_from(&mut self, wanted: u32, need: usize) -> usize {
         let (now, mut evicted) = (self.now, 0);
         let freed = self.free_from(wanted, need, |shard, budget| {
+            // The last eviction may have ended the crowding of memory. The next one would take a key that is in use.
+            if shard.parts.tier.is_in_use() {
+                shard.report_cold();
+                if shard.parts.tier.makes_room(budget, Patience::CLIENT) {
+                    return false;
+                }
+            }
             let before = shard.stats.evicted;
             let has_freed = shard.free_one(now, budget);
             evicted += shard.stats.evicted - before;

@@ -6,8 +6,9 @@ use crate::disk::Patience;
 use crate::store::Store;
 use crate::store::content::{Content, Input};
 use crate::store::entry::Taken;
+use crate::store::tags::Name;
 use crate::store::{
-    Access, AnyObject, ColdValue, Compressed, Form, LazyValue, Outline, ValueRef, ValueType,
+    Access, AnyObject, ColdValue, Compressed, Form, LazyValue, Opened, Outline, ValueRef, ValueType,
 };
 use bytes::Bytes;
 
@@ -56,13 +57,13 @@ impl Stored {
         (self.expires_at != 0).then_some(self.expires_at)
     }
 
-    /// Returns the value, for which it may need a buffer and the disk. Returns `None` if it is unreadable.
-    pub(crate) fn open<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Option<ValueRef<'a>> {
+    /// Returns the value, for which it may need the disk. Returns `None` if it is unreadable.
+    pub(crate) fn open<'a>(&'a self, opened: &'a mut Opened) -> Option<ValueRef<'a>> {
         match &self.value {
             Owned::Str(string, _) => Some(ValueRef::Str(string.into())),
             Owned::Object(object) => Some(object.value()),
-            Owned::Compressed(compressed) => Some(compressed.open(buffer)),
-            Owned::Cold(cold) => cold.as_ref().open(buffer, Patience::CLIENT),
+            Owned::Compressed(compressed) => Some(compressed.open(&mut opened.decompressed)),
+            Owned::Cold(cold) => cold.as_ref().open(opened, Patience::CLIENT),
         }
     }
 
@@ -80,7 +81,7 @@ impl Stored {
             Owned::Str(string, _) => string.len(),
             Owned::Object(object) => object.heap_bytes(),
             Owned::Compressed(compressed) => compressed.frame.len(),
-            Owned::Cold(cold) => cold.as_ref().len,
+            Owned::Cold(cold) => cold.as_ref().bytes(),
         }
     }
 }
@@ -126,13 +127,15 @@ impl Keyspace<'_> {
             Owned::Object(object) => self.store_object(key, object, expires_at),
             Owned::Compressed(compressed) => self.put_compressed(key, &compressed, expires_at),
             Owned::Cold(cold) => {
-                let ((_, hash, ..), cold) = (self.prepare(key), cold.as_ref());
+                let ((store, hash, db, _), cold) = (self.prepare(key), cold.as_ref());
                 let bytes = &self.shard(hash).entries.encode_cold(cold);
-                self.put_input(
-                    key,
-                    Input::Packed { what: cold.what.compressed(true), bytes },
-                    expires_at,
-                );
+                let what = cold.shape.what.compressed(true);
+                self.put_input(key, Input::Packed { what, bytes }, expires_at);
+                if let next @ Some(_) = cold.next_upkeep() {
+                    let shard = self.shard(hash);
+                    let name = Name { hash, tag: shard.tags.of(db), key };
+                    shard.note_upkeep(name, next, &store.budget);
+                }
             }
             Owned::Str(string, form) => {
                 let value = Input::Str { value: (&string).into(), slack: 0, form };

@@ -77,8 +77,8 @@ pub(crate) trait KeyVisitor {
 
 impl<V: Visitor> KeyVisitor for V {
     fn visit(&mut self, glimpse: Glimpse<'_>) {
-        let mut buffer = Vec::new();
-        if let Some(value) = glimpse.shard.entries.lazy(glimpse.handle).open(&mut buffer) {
+        let mut opened = Default::default();
+        if let Some(value) = glimpse.shard.entries.lazy(glimpse.handle).open(&mut opened) {
             Visitor::visit(self, Visited { key: glimpse.key, value: value.core(), glimpse });
         }
     }
@@ -160,7 +160,7 @@ impl Keyspace<'_> {
         let Some(Some(shard)) = self.guards.get(at.shard()) else { return 0 };
         let next = shard.index.scan(at.position(), &shard.entries, |handle| {
             if shard.is_in(handle, self.db, self.now)
-                && let Some(value) = shard.entries.lazy(handle).open(&mut Vec::new())
+                && let Some(value) = shard.entries.lazy(handle).open(&mut Default::default())
             {
                 visit(shard.entries.key(handle), value.core());
             }

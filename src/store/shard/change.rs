@@ -173,7 +173,12 @@ impl Shard {
                 Err(shared) => BytesMut::from(&shared[..]),
             },
             None => {
-                self.entries.open(handle).string().map(|old| (&*old).into()).unwrap_or_default()
+                // Growth by doubling would make a value from disk take twice the room that was found for it.
+                let room = if self.entries.is_cold(handle) { new_len } else { 0 };
+                let old = self.entries.open(handle).string().unwrap_or(Str::Slice(&[]));
+                let mut bytes = BytesMut::with_capacity(room.max(old.len()));
+                bytes.extend_from_slice(&old);
+                bytes
             }
         };
         if new_len > bytes.capacity() && bytes.capacity() > SPARE_MAX {

@@ -362,7 +362,7 @@ impl Shard {
     }
 
     /// Stores the value in the buffer, which is that of this entry.
-    pub(super) fn keep_buffer(
+    fn keep_buffer(
         &mut self,
         (hash, handle): (u64, u32),
         what: TypeByte,
@@ -385,7 +385,9 @@ impl Shard {
     ) -> Option<u32> {
         let handle = Some(handle).filter(|&it| self.entries.lazy(it).kind() != Kind::String)?;
         let handle = self.fetch(handle, super::Fetch::Look, now, budget)?;
-        let what = self.entries.decompress(handle)?;
+        let Some(what) = self.entries.decompress(handle) else {
+            return self.keep_fetched(handle, now, budget);
+        };
         self.keep_buffer((name.hash, handle), what, now, budget);
         self.index.find(name.hash, |handle| self.entries.is(handle, name.tag, name.key))
     }
@@ -427,7 +429,8 @@ impl Shard {
     ) -> ValueRef<'_> {
         match self.entries.is_lazy(handle).then(|| self.read_compressed(handle, now, budget)) {
             Some(Some(what)) => what.value(&self.entries.compressed.buffer),
-            _ => self.entries.value(handle),
+            Some(None) => self.entries.opened(self.entries.lazy(handle)),
+            None => self.entries.value(handle),
         }
     }
 
@@ -438,7 +441,6 @@ impl Shard {
         let entries = &self.entries;
         if (fastrand::u32(..READS_PER_EXPANSION) == 0 || !self.parts.compression.is_wanted())
             && stamp::idle_s(entries.stamp(handle), now) == 0
-            && !entries.is_cold(handle)
             && budget.has_spare(entries.full_charge(handle))
             && entries.arena.has_free_runs()
         {

@@ -46,6 +46,24 @@ impl Shard {
         self.find_live::<true>(hash, db, key, now, budget)
     }
 
+    /// Returns the entry of a key that has not expired. Changes nothing.
+    #[inline(always)]
+    pub(in crate::store) fn live_entry(
+        &self,
+        hash: u64,
+        db: u8,
+        key: &[u8],
+        now: u64,
+    ) -> Option<u32> {
+        let tag = self.tags.of(db);
+        let handle = self.index.find(
+            hash,
+            #[inline(always)]
+            |handle| self.entries.is(handle, tag, key),
+        )?;
+        (!self.entries.meta(handle).expires() || self.is_live(handle, now)).then_some(handle)
+    }
+
     #[inline(always)]
     fn find_live<const IS_READ: bool>(
         &mut self,

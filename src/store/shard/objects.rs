@@ -1,11 +1,13 @@
 //! Changes of collections, in a cell or outside.
 
 use super::super::Budget;
+use super::super::access::LazyValue;
 use super::super::content::Content;
 use super::super::effect::Effect;
 use super::super::events::Classes;
 use super::super::eviction::Touch;
 use super::super::journal::Extent;
+use super::super::meta::list;
 use super::super::object::AnyObject;
 use super::super::tags::Name;
 use super::super::value::ValueRef;
@@ -130,14 +132,20 @@ impl Shard {
             return None;
         }
         // One that does is not compressed.
-        match self.entries.lazy(handle).plain()? {
-            ValueRef::Collection(collection) => collection.next_upkeep(),
-            ValueRef::Str(_) | ValueRef::Extension(_) => None,
+        match self.entries.lazy(handle) {
+            LazyValue::Plain(ValueRef::Collection(collection)) => collection.next_upkeep(),
+            LazyValue::Cold(cold) => cold.next_upkeep(),
+            LazyValue::Plain(_) | LazyValue::Compressed(_) => None,
         }
     }
 
     /// Records the upkeep that a collection needs next.
-    pub(super) fn note_upkeep(&mut self, name: Name<'_>, next: Option<Due>, budget: &Budget) {
+    pub(in crate::store) fn note_upkeep(
+        &mut self,
+        name: Name<'_>,
+        next: Option<Due>,
+        budget: &Budget,
+    ) {
         self.upkeep.set(name, next);
         self.charge(budget);
     }
@@ -188,6 +196,10 @@ impl Shard {
                 continue;
             }
             let found = self.index.find(name.hash, |handle| self.entries.is(handle, tag, &key));
+            if let Some(handle) = found.filter(|&it| self.entries.is_cold(it)) {
+                self.ask_for_expiry(name, handle, now);
+                continue;
+            }
             let value = found.and_then(|handle| Some((handle, self.entries.lazy(handle).plain()?)));
             if let Some((
                 handle,
@@ -237,6 +249,10 @@ impl Shard {
         most: usize,
         budget: &Budget,
     ) -> bool {
+        if self.entries.list(handle) == list::COLD && !self.entries.is_cold(handle) {
+            // The hash may be on its way to disk, with the fields that expire here.
+            self.eviction.undo_demotion(&mut self.entries, handle);
+        }
         let journaled = self.tags.db(name.tag).filter(|_| !self.followers.journal.is_empty());
         if let Some(db) = journaled {
             self.explain((db, name.key), None, now, false, budget);

@@ -11,7 +11,7 @@ fn store_with(directory: &tempfile::TempDir, policy: Policy, maxdisk: u64) -> Ar
     let store = Arc::new(Store::new(LIMIT, policy));
     let settings = TierSettings { maxdisk, maxmemory: LIMIT, policy, ..TierSettings::default() };
     store.tier.configure(settings, &store.budget);
-    store.allow_disk(Directory::at(directory.path().to_owned()), || NOW);
+    store.allow_disk(Directory::at(directory.path().to_owned()), crate::dump::ON_DISK, || NOW);
     store
 }
 

@@ -10,8 +10,18 @@ use super::wire::items;
 use crate::client::reply::Reply;
 use crate::command::{Across, Found, Group, sort_lookup};
 use crate::resp::{Args, parse_int};
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use std::collections::BTreeSet;
+
+/// The failure of a command on the values that the target has.
+#[derive(Debug)]
+pub(super) struct Inapplicable(String);
+
+impl std::fmt::Display for Inapplicable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
 
 pub(super) fn apply(
     target: &mut Target,
@@ -60,7 +70,7 @@ fn move_element(
         if args.is(3, "LEFT") { (b"0", b"LPOP") } else { (b"-1", b"RPOP") };
     let push = if args.is(4, "RIGHT") { b"RPUSH" } else { b"LPUSH" };
     let Reply::Bulk(element) = target.call((db, from), &[b"LINDEX", from, index])? else {
-        bail!("{} is missing at the target", name_key(db, from));
+        bail!(Inapplicable(format!("{} is missing at the target", name_key(db, from))));
     };
     if element.len() > target.bulk_max {
         return compute(target, scratch, db, found, args);
@@ -97,10 +107,16 @@ fn compute(
         matched = keys_of_patterns(scratch, db, args)?;
     }
     matched.iter().try_for_each(|key| fetch(target, scratch, db, key))?;
-    scratch.call(db, &args.from(0).collect::<Vec<_>>()).with_context(|| {
+    let forget = |scratch: &mut Scratch| {
+        let mut fetched = read.iter().copied().chain(matched.iter().map(Vec::as_slice));
+        fetched.try_for_each(|key| scratch.call(db, &[b"DEL", key]).map(drop))
+    };
+    if let Err(error) = scratch.call(db, &args.from(0).collect::<Vec<_>>()) {
+        forget(scratch)?;
         let key = name_key(db, keys.first(args).unwrap_or_default());
-        format!("cannot apply {} to {key}", found.full_name.to_uppercase())
-    })?;
+        let what = format!("cannot apply {} to {key}", found.full_name.to_uppercase());
+        return Err(error.context(Inapplicable(what)));
+    }
     let other_db =
         (3..args.len()).rfind(|&at| matches!(found.across, Across::Copy(_)) && args.is(at, "DB"));
     let to = other_db.and_then(|at| parse_int(args.get(at + 1)?)).map_or(db, |db| db as u64);
@@ -113,8 +129,7 @@ fn compute(
             target.store((to, key), Stored { payload: &payload, expires_at, idle_s: 0 })?;
         }
     }
-    let mut fetched = read.into_iter().chain(matched.iter().map(Vec::as_slice));
-    fetched.try_for_each(|key| scratch.call(db, &[b"DEL", key]).map(drop))
+    forget(scratch)
 }
 
 fn fetch(target: &mut Target, scratch: &mut Scratch, db: u64, key: &[u8]) -> Result<()> {

@@ -165,7 +165,11 @@ impl State {
                 let settings = TierSettings { policy: Policy::AllkeysLru, ..node.tier.settings() };
                 store.tier.configure(settings, &store.budget);
                 store.budget.begin_receiving();
-                store.allow_disk(Directory::at(directory.join("import")), || DAWN);
+                store.allow_disk(
+                    Directory::at(directory.join("import")),
+                    crate::dump::ON_DISK,
+                    || DAWN,
+                );
             }
             store.await_room(0, Patience::WALK);
         }

@@ -69,7 +69,7 @@ impl Replay {
             return Ok(());
         }
         if !fits(target, found, args, key) {
-            return across::apply(target, &mut self.scratch, self.db, found, args);
+            return self.apply_across(target, found, args);
         }
         // XCLAIM takes no time of delivery that is in the future. The source ran it no earlier than that.
         let time = target.time;
@@ -82,6 +82,18 @@ impl Replay {
             target.apply(Some(found.full_name), (self.db, key), &[b"PERSIST", key])?;
         }
         applied
+    }
+
+    /// Applies a command in steps. A step may read a key that lacks a write, because the target has rejected that write or
+    /// has failed meanwhile. Then the keys are fetched from the source again.
+    fn apply_across(&mut self, target: &mut Target, found: Found, args: Args<'_>) -> Result<()> {
+        let applied = across::apply(target, &mut self.scratch, self.db, found, args);
+        if target.rejected.as_ref().is_none_or(Vec::is_empty) {
+            return applied;
+        }
+        self.settle(target)?;
+        applied
+            .or_else(|error| if error.is::<across::Inapplicable>() { Ok(()) } else { Err(error) })
     }
 
     fn refuse(&self, args: Args<'_>, key: &[u8]) -> Result<()> {

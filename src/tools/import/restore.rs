@@ -5,6 +5,7 @@ use super::directories::{self, Copy};
 use super::findings::{self, moment};
 use super::input::{self, Input};
 use super::loader::{Loader, counted};
+use super::outage::InDoubt;
 use super::scratch::Scratch;
 use super::wire::{items, text};
 use super::{Rules, conclude, indexes};
@@ -23,6 +24,7 @@ use crate::persistence::{Summary, is_snapshot};
 use crate::resp::ArgsBuf;
 use crate::slot::SLOTS;
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use std::io::BufRead;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -247,7 +249,8 @@ fn load(
     request: &Request,
     login: &ClientOptions,
 ) -> Result<bool> {
-    let cannot_read = || format!("cannot restore {}", input.name);
+    let name = input.name.clone();
+    let cannot_read = || format!("cannot restore {name}");
     let (reader, mut header) = BackupReader::open(&mut input.reader).with_context(cannot_read)?;
     if request.keys_only {
         (header.users, header.settings, header.indexes) = Default::default();
@@ -281,13 +284,23 @@ fn load(
     for index in &header.indexes {
         indexes::create(&mut loader.target, index.name.as_bytes(), &index.arguments)?;
     }
-    let end =
-        match backup::load((reader, &header), input.bytes, loader).with_context(cannot_read)? {
-            End::Damaged(error) if !request.salvages => {
-                return Err(advise_salvage(error).context(cannot_read()));
-            }
-            end => end,
-        };
+    let mut loaded = load_keys((reader, &header), input.bytes, loader);
+    // The first record of each key has its whole value, so a second pass puts every key right.
+    while let Some(doubt) =
+        loaded.as_ref().err().filter(|it| it.is::<InDoubt>() && input.bytes.is_some())
+    {
+        remark(&format!("{doubt}. The restore reads the backup again."));
+        input.rewind()?;
+        loader.target.stored = 0;
+        loaded = BackupReader::open(&mut input.reader)
+            .and_then(|(reader, _)| load_keys((reader, &header), input.bytes, loader));
+    }
+    let end = match loaded.with_context(cannot_read)? {
+        End::Damaged(error) if !request.salvages => {
+            return Err(advise_salvage(error).context(cannot_read()));
+        }
+        end => end,
+    };
     loader.target.end()?;
     let users = acl::by_name(&header.users).map_err(|error| anyhow!("{}", error.text()))?;
     // Its own rights are needed until the end.
@@ -330,6 +343,16 @@ fn load(
     let (keys, time) = (counted(summary.keys, "key"), moment(summary.unix_ms));
     loader.farewell = Some(format!("Restored {keys}, {users} and {settings} as of {time}."));
     Ok(true)
+}
+
+/// Does the same as [`backup::load`], and waits until the target has confirmed all keys.
+fn load_keys(
+    source: (BackupReader<impl BufRead>, &Header),
+    total: Option<u64>,
+    loader: &mut Loader,
+) -> Result<End> {
+    let end = backup::load(source, total, loader)?;
+    loader.target.settle().map(|()| end)
 }
 
 /// Returns how these users would keep the own one from changing them again, or let anybody in. `is_open`: the target

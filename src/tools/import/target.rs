@@ -1,17 +1,20 @@
 //! The node or coordinator that is filled: pipelines writes to it, and checks every reply.
 
 use super::Rules;
-use super::lease::{ImportLease, explain};
+use super::lease::{ImportLease, refusal};
+use super::outage::{InDoubt, Interruption, OUTAGE_MAX, RETRY_PAUSE, Servers};
 use super::propagated::is_harmless;
 use super::skipped::{Name, Skipped, name_key};
-use super::wire::{Wire, databases, field, items, text};
+use super::wire::{Wire, databases, field, items, patience, text};
+use super::writes::{Body, PIECE_BYTES, Write, sort_out};
 use crate::client::ClientOptions;
 use crate::client::human::thousands;
+use crate::client::outcome::remark;
 use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
-use crate::cluster::Description;
-use crate::dump::{Limits, OwnedValue, Portions, Refusal, decode_or_explain};
-use crate::resp::ErrorCode;
+use crate::cluster::{Description, Status};
+use crate::dump::{Limits, Refusal, decode_or_explain};
+use crate::resp::{ArgsBuf, ErrorCode};
 use crate::store::DATABASES;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -23,26 +26,24 @@ use std::time::{Duration, Instant};
 pub(super) const OWN_TIME: u64 = i64::MAX as u64;
 /// Requests are sent in batches of this size. One is built while the previous one is executed.
 const BATCH_BYTES: usize = 128 << 10;
-/// Larger payloads are sent in pieces: decoding them at once would stall the node.
-const PIECE_BYTES: usize = 64 << 10;
 /// The lowest `proto-max-bulk-len`.
 const BULK_MIN: usize = 1 << 20;
 
 /// How long nodes may take to join before an import.
 const JOIN_MAX: Duration = Duration::from_secs(30);
 
-/// Waits while nodes are joining a cluster, as that would stop the import.
-fn await_nodes(wire: &mut Wire) -> Result<()> {
+/// Waits while nodes are joining a cluster, as that would stop the import. Returns the status of the cluster.
+fn await_nodes(wire: &mut Wire) -> Result<Option<Status>> {
     let (began, mut is_told) = (Instant::now(), false);
     loop {
         // A fixed list has no status.
         let overview =
             serde_json::from_str::<Description>(&text(&wire.ask("LARDER CLUSTER")?)).ok();
-        let Some(status) = overview.and_then(|overview| overview.status) else { return Ok(()) };
+        let Some(status) = overview.and_then(|overview| overview.status) else { return Ok(None) };
         if status.joining == 0
             && status.members.iter().all(|node| node.slots > 0 || node.share.unwrap_or(0) == 0)
         {
-            return Ok(());
+            return Ok(Some(status));
         }
         if began.elapsed() > JOIN_MAX {
             bail!(
@@ -56,14 +57,6 @@ fn await_nodes(wire: &mut Wire) -> Result<()> {
     }
 }
 
-/// A request whose reply has not been read.
-struct Pending {
-    /// The command of the source; `None` for a value, or for its removal.
-    command: Option<&'static str>,
-    db: u64,
-    key: SmallVec<[u8; 48]>,
-}
-
 /// A value to store.
 #[derive(Clone, Copy)]
 pub(super) struct Stored<'a> {
@@ -74,7 +67,7 @@ pub(super) struct Stored<'a> {
 
 pub(super) struct Target {
     wire: Wire,
-    options: ClientOptions,
+    servers: Servers,
     merges: bool,
     /// Whether a command can only use keys of one slot.
     pub(super) has_slots: bool,
@@ -86,10 +79,17 @@ pub(super) struct Target {
     lease: Option<ImportLease>,
     /// The time at which the next command is executed.
     pub(super) time: u64,
+    /// The database of the connection, and the one for requests without a key.
+    selected: u64,
     db: u64,
-    pending: VecDeque<Pending>,
-    /// How many of them have been sent.
+    /// The writes that are not confirmed, in order, and behind them those that have not been begun.
+    pending: VecDeque<Write>,
+    unsent: VecDeque<Write>,
+    /// The number of replies that are awaited, and how many of their requests have left the queue of the connection.
+    awaited: usize,
     sent: usize,
+    /// When the present outage of the target has begun.
+    interrupted: Option<Instant>,
     is_changed: bool,
     has_ended: bool,
     /// The number of values that were stored, including pending ones.
@@ -112,9 +112,7 @@ impl Target {
         if role == "node" && field(&info, "redis_mode") == Some("cluster") {
             bail!("{addr} is one node of a cluster: give the address of a coordinator");
         }
-        if role != "node" {
-            await_nodes(&mut wire)?;
-        }
+        let status = if role == "node" { None } else { await_nodes(&mut wire)? };
         let number = |reply: &Reply, at: usize| text(items(reply).get(at)?).parse::<u64>().ok();
         let bulk_max = number(&wire.ask("CONFIG GET proto-max-bulk-len")?, 1);
         let databases =
@@ -124,7 +122,7 @@ impl Target {
         let (s, us) = number(&time, 0).zip(number(&time, 1)).with_context(refusal)?;
         let mut target = Target {
             wire,
-            options: options.clone(),
+            servers: Servers::new(options, status.as_ref()),
             merges: rules.merges,
             has_slots: role != "node",
             bulk_max: bulk_max.map_or(BULK_MIN, |bytes| bytes as usize),
@@ -132,9 +130,13 @@ impl Target {
             clock: (s.saturating_mul(1000).saturating_add(us / 1000), Instant::now()),
             lease: None,
             time: OWN_TIME,
+            selected: 0,
             db: 0,
             pending: VecDeque::new(),
+            unsent: VecDeque::new(),
+            awaited: 0,
             sent: 0,
+            interrupted: None,
             is_changed: false,
             has_ended: false,
             stored: 0,
@@ -162,8 +164,8 @@ impl Target {
     fn begin(&mut self) -> Result<()> {
         if self.lease.is_none() {
             // The first connection may have been idle for longer than the server's `timeout`.
-            self.wire = Wire::open(&self.options)?;
-            self.lease = Some(ImportLease::take(&self.options, self.time)?);
+            self.wire = self.servers.open()?;
+            self.lease = Some(ImportLease::take(&self.servers, self.time)?);
             self.check_empty()?;
         }
         Ok(())
@@ -175,6 +177,8 @@ impl Target {
             return Ok(());
         }
         self.settle()?;
+        // The end itself cannot be repeated, so this checks that the nodes have all keys.
+        self.repeat(|target| target.lease.iter().try_for_each(|it| it.confirm(&mut target.wire)))?;
         self.lease.take().map_or(Ok(()), |lease| lease.end(&mut self.wire))
     }
 
@@ -191,81 +195,190 @@ impl Target {
     pub(super) fn apply(
         &mut self,
         command: Option<&'static str>,
-        (db, key): (u64, &[u8]),
+        key: (u64, &[u8]),
         args: &[&[u8]],
     ) -> Result<()> {
-        let bytes = self.queue((db, key), args)?;
-        self.pending.push_back(Pending { command, db, key: key.into() });
-        if bytes >= BATCH_BYTES {
-            self.is_changed = true;
-            self.wire.send()?;
-            self.confirm(self.sent)?;
-        }
-        Ok(())
+        self.write(command, key, Body::Command(ArgsBuf::build(args)))
     }
 
-    fn queue(&mut self, (db, key): (u64, &[u8]), args: &[&[u8]]) -> Result<usize> {
+    fn write(
+        &mut self,
+        command: Option<&'static str>,
+        (db, key): (u64, &[u8]),
+        body: Body,
+    ) -> Result<()> {
         if key.len() > self.bulk_max {
             bail!("the name of {} is too long: raise proto-max-bulk-len", name_key(db, key));
         }
-        self.select(db)?;
-        let token = self.lease.as_ref().map_or("", |lease| &lease.token);
-        let mut time = itoa::Buffer::new();
-        let head =
-            [b"LARDER", &b"APPLY"[..], key, token.as_bytes(), time.format(self.time).as_bytes()];
-        let request: SmallVec<[&[u8]; 16]> = head.into_iter().chain(args.iter().copied()).collect();
-        Ok(self.wire.queue(&request))
+        let (key, time) = (key.into(), self.time);
+        self.unsent.push_back(Write { command, db, key, time, body, awaited: 0, is_sent: false });
+        self.repeat(Self::send_writes)
     }
 
-    pub(super) fn select(&mut self, db: u64) -> Result<()> {
+    /// Runs a step, and again after each interruption. Running twice must do no harm.
+    fn repeat<T>(&mut self, mut step: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
         self.begin()?;
-        if std::mem::replace(&mut self.db, db) != db {
-            self.wire.queue_line(&format!("SELECT {db}"));
-            self.pending.push_back(Pending { command: Some("select"), db, key: SmallVec::new() });
+        loop {
+            match step(self) {
+                Err(error) if error.is::<Interruption>() => self.recover(error)?,
+                done => return done,
+            }
+        }
+    }
+
+    /// Connects again, checks that the nodes have all confirmed writes, and queues the others again.
+    fn recover(&mut self, mut error: anyhow::Error) -> Result<()> {
+        if self.interrupted.is_none() {
+            remark(&format!("{error}. The import waits for the cluster, and then goes on."));
+        }
+        let began = *self.interrupted.get_or_insert_with(Instant::now);
+        self.is_changed |= !self.pending.is_empty();
+        while error.is::<Interruption>() && began.elapsed() < OUTAGE_MAX {
+            std::thread::sleep(RETRY_PAUSE);
+            match self.resume() {
+                Ok(()) => return self.queue_again(),
+                Err(next) => error = next,
+            }
+            self.servers.turn();
+        }
+        bail!("{error:#}")
+    }
+
+    fn resume(&mut self) -> Result<()> {
+        self.wire = self.servers.open()?;
+        (self.selected, self.awaited, self.sent) = (0, 0, 0);
+        // A server that stands still must not take all the time that the others have.
+        self.wire.set_timeout(self.servers.options.timeout)?;
+        self.lease.iter_mut().try_for_each(|lease| lease.resume(&mut self.wire))?;
+        self.wire.set_timeout(patience(&self.servers.options))
+    }
+
+    fn queue_again(&mut self) -> Result<()> {
+        let has_commands = self.pending.iter().any(|it| it.command.is_some());
+        if let Some(rejected) = self.rejected.as_mut().filter(|_| has_commands) {
+            // A command may use several keys, so all of them are fetched from the source again.
+            rejected.extend(self.pending.iter().map(|it| Name::new(it.db, &it.key)));
+        }
+        let (mut again, doubtful) = sort_out(std::mem::take(&mut self.pending));
+        again.append(&mut self.unsent);
+        self.unsent = again;
+        match doubtful.first().filter(|_| self.rejected.is_none()) {
+            Some(write) => {
+                self.unsent.clear();
+                bail!(InDoubt(name_key(write.db, &write.key)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn send_writes(&mut self) -> Result<()> {
+        while let Some(write) = self.unsent.pop_front() {
+            let (db, key, time, requests) =
+                (write.db, write.key.clone(), write.time, write.requests());
+            self.pending.push_back(write);
+            requests(&mut |args| {
+                let before = self.awaited;
+                let bytes = self.queue((db, &key), time, args);
+                self.pending
+                    .back_mut()
+                    .into_iter()
+                    .for_each(|it| it.awaited += self.awaited - before);
+                if bytes >= BATCH_BYTES {
+                    self.is_changed = true;
+                    self.wire.send().map_err(|error| self.servers.lost(error))?;
+                    self.confirm(self.sent)?;
+                }
+                Ok(())
+            })?;
+            self.pending.back_mut().into_iter().for_each(|it| it.is_sent = true);
         }
         Ok(())
     }
 
-    /// Sends what is queued, and checks so many replies.
+    /// Queues a request of the importer for a key. Returns the number of queued bytes.
+    fn queue(&mut self, (db, key): (u64, &[u8]), time: u64, args: &[&[u8]]) -> usize {
+        self.queue_select(db);
+        let token = self.lease.as_ref().map_or("", |lease| &lease.token);
+        let mut digits = itoa::Buffer::new();
+        let head =
+            [b"LARDER", &b"APPLY"[..], key, token.as_bytes(), digits.format(time).as_bytes()];
+        let request: SmallVec<[&[u8]; 16]> = head.into_iter().chain(args.iter().copied()).collect();
+        self.awaited += 1;
+        self.wire.queue(&request)
+    }
+
+    fn queue_select(&mut self, db: u64) {
+        if std::mem::replace(&mut self.selected, db) != db {
+            self.wire.queue_line(&format!("SELECT {db}"));
+            self.awaited += 1;
+        }
+    }
+
+    /// Sets the database of the next requests without a key.
+    pub(super) fn select(&mut self, db: u64) -> Result<()> {
+        self.db = db;
+        self.begin()
+    }
+
+    /// Sends what is queued, and checks so many replies to writes.
     fn confirm(&mut self, count: usize) -> Result<()> {
         self.is_changed |= count > 0;
-        for Pending { command, db, key } in self.pending.drain(..count) {
-            let reply = self.wire.receive()?;
-            if !reply.is_error() || is_harmless(&text(&reply)) {
-                continue;
+        for _ in 0..count {
+            let reply = self.receive()?;
+            if reply.is_error() && !is_harmless(&text(&reply)) {
+                self.note_refusal(&text(&reply))?;
             }
-            let (error, name) = (text(&reply), name_key(db, &key));
-            let why = explain(&self.wire.addr, &error);
-            if let Some(rejected) = &mut self.rejected
-                && command.is_some()
-                && !key.is_empty()
-                && matches!(ErrorCode::of(&error), ErrorCode::Err(_) | ErrorCode::WrongType)
-            {
-                rejected.push(Name::new(db, &key));
-                continue;
-            }
-            match (command, error.split_once("Larder does not support: ")) {
-                (Some(command), _) => {
-                    bail!(
-                        "cannot apply {} to {name}: {why}",
-                        command.to_uppercase().replace('|', " ")
-                    )
-                }
-                (None, Some((_, what))) => {
-                    self.stored -= 1;
-                    self.skipped.add_key(db, &key, what)?;
-                }
-                (None, None) => bail!("cannot store {name}: {why}"),
+            self.pending.front_mut().into_iter().for_each(|write| write.awaited -= 1);
+            if self.pending.pop_front_if(|write| write.awaited == 0 && write.is_sent).is_some() {
+                self.interrupted = None;
             }
         }
-        self.sent = self.pending.len();
+        self.sent = self.awaited;
         self.lease.as_ref().map_or(Ok(()), ImportLease::check)
+    }
+
+    /// Handles an error reply to the first write that is not confirmed.
+    fn note_refusal(&mut self, error: &str) -> Result<()> {
+        let why = refusal(&self.servers, &self.wire.addr, error);
+        let Some(&Write { command, db, ref key, .. }) =
+            self.pending.front().filter(|_| !why.is::<Interruption>())
+        else {
+            return Err(why);
+        };
+        if let Some(rejected) = &mut self.rejected
+            && command.is_some()
+            && matches!(ErrorCode::of(error), ErrorCode::Err(_) | ErrorCode::WrongType)
+        {
+            rejected.push(Name::new(db, key));
+            return Ok(());
+        }
+        let name = name_key(db, key);
+        match (command, error.split_once("Larder does not support: ")) {
+            (Some(command), _) => {
+                bail!("cannot apply {} to {name}: {why}", command.to_uppercase().replace('|', " "))
+            }
+            (None, Some((_, what))) => {
+                self.stored -= 1;
+                self.skipped.add_key(db, key, what)
+            }
+            (None, None) => bail!("cannot store {name}: {why}"),
+        }
+    }
+
+    fn receive(&mut self) -> Result<Reply> {
+        self.awaited -= 1;
+        self.wire.receive().map_err(|error| self.servers.lost(error))
+    }
+
+    /// Sends all writes, and checks their replies.
+    fn confirm_all(&mut self) -> Result<()> {
+        self.send_writes()?;
+        self.confirm(self.awaited)
     }
 
     /// Waits until all commands have been executed.
     pub(super) fn settle(&mut self) -> Result<()> {
-        self.begin()?;
-        self.confirm(self.pending.len())?;
+        self.repeat(Self::confirm_all)?;
         if let Some(lease) = &self.lease {
             lease.advance(self.time);
         }
@@ -275,7 +388,7 @@ impl Target {
     /// Does the same, and keeps an idle connection open.
     pub(super) fn ping(&mut self) -> Result<()> {
         self.settle()?;
-        self.wire.ask("PING").map(drop)
+        self.ask(&[b"PING"]).map(drop)
     }
 
     /// Does that if the import has begun.
@@ -283,19 +396,37 @@ impl Target {
         if self.lease.is_some() && self.pending.is_empty() { self.ping() } else { Ok(()) }
     }
 
-    fn reply(&mut self) -> Result<Reply> {
-        let reply = self.wire.receive()?;
-        if reply.is_error() {
-            bail!("{}", explain(&self.wire.addr, &text(&reply)));
+    /// Returns the reply to the request that so many others follow, which may be an error. Only a SELECT may precede it.
+    fn reply_before(&mut self, others: usize) -> Result<Reply> {
+        loop {
+            let reply = self.receive()?;
+            if reply.is_error() && (self.awaited > others || self.servers.is_outage(&text(&reply)))
+            {
+                return Err(refusal(&self.servers, &self.wire.addr, &text(&reply)));
+            }
+            if self.awaited == others {
+                self.interrupted = None;
+                return Ok(reply);
+            }
         }
-        Ok(reply)
     }
 
-    /// Executes a command on a key, and returns its reply.
+    /// Fails if a reply is an error.
+    fn accepted(&self, reply: Reply) -> Result<Reply> {
+        match reply.is_error() {
+            true => Err(refusal(&self.servers, &self.wire.addr, &text(&reply))),
+            false => Ok(reply),
+        }
+    }
+
+    /// Executes a command that reads a key, and returns its reply.
     pub(super) fn call(&mut self, key: (u64, &[u8]), args: &[&[u8]]) -> Result<Reply> {
-        self.queue(key, args)?;
-        self.confirm(self.pending.len())?;
-        self.reply()
+        let reply = self.repeat(|target| {
+            target.confirm_all()?;
+            target.queue(key, target.time, args);
+            target.reply_before(0)
+        })?;
+        self.accepted(reply)
     }
 
     /// Executes a write without keys: one to all keys, or to functions.
@@ -303,17 +434,34 @@ impl Target {
         self.select(db)?;
         self.settle()?;
         self.is_changed = true;
-        self.tell("FLUSH")?;
-        self.wire.queue(args);
-        self.reply()?;
-        self.tell("FLUSHED")
+        let mut may_have_run = false;
+        let reply = self.repeat(|target| {
+            target.tell("FLUSH")?;
+            // A second swap would undo the first.
+            if std::mem::replace(&mut may_have_run, true) && args[0].eq_ignore_ascii_case(b"SWAPDB")
+            {
+                bail!(InDoubt("two databases".to_owned()));
+            }
+            target.ask_once(args)
+        })?;
+        self.accepted(reply)?;
+        self.repeat(|target| target.tell("FLUSHED"))
     }
 
     /// Executes a command that changes no key, and returns its reply, which may be an error.
     pub(super) fn ask(&mut self, args: &[&[u8]]) -> Result<Reply> {
-        self.confirm(self.pending.len())?;
+        match self.lease {
+            Some(_) => self.repeat(|target| target.ask_once(args)),
+            None => self.ask_once(args),
+        }
+    }
+
+    fn ask_once(&mut self, args: &[&[u8]]) -> Result<Reply> {
+        self.confirm_all()?;
+        self.queue_select(self.db);
         self.wire.queue(args);
-        self.wire.receive()
+        self.awaited += 1;
+        self.reply_before(0)
     }
 
     fn tell(&mut self, word: &str) -> Result<()> {
@@ -322,62 +470,43 @@ impl Target {
 
     /// Returns the payload and the deadline of a key, if it exists.
     pub(super) fn fetch(&mut self, key: (u64, &[u8])) -> Result<Option<(Bytes, u64)>> {
-        self.queue(key, &own_dump(key.1))?;
-        let payload = self.call(key, &[b"PEXPIRETIME", key.1])?;
-        Ok(dumped(payload, &self.reply()?))
+        let (payload, deadline) = self.repeat(|target| {
+            target.confirm_all()?;
+            target.queue(key, target.time, &own_dump(key.1));
+            target.queue(key, target.time, &[b"PEXPIRETIME", key.1]);
+            Ok((target.reply_before(1)?, target.reply_before(0)?))
+        })?;
+        Ok(dumped(self.accepted(payload)?, &self.accepted(deadline)?))
     }
 
     /// Queues a value of any size, which replaces that of the key.
     pub(super) fn store(&mut self, (db, key): (u64, &[u8]), value: Stored<'_>) -> Result<()> {
-        let (mut deadline, mut idle) = (itoa::Buffer::new(), itoa::Buffer::new());
-        let deadline = deadline.format(value.expires_at).as_bytes();
-        let idle = idle.format(value.idle_s.min(u32::MAX.into())).as_bytes();
+        let idle_s = value.idle_s.min(u32::MAX.into());
         if value.payload.len() <= PIECE_BYTES {
+            let (mut deadline, mut idle) = (itoa::Buffer::new(), itoa::Buffer::new());
             let args: [&[u8]; 8] = [
                 b"RESTORE",
                 key,
-                deadline,
+                deadline.format(value.expires_at).as_bytes(),
                 value.payload,
                 b"REPLACE",
                 b"ABSTTL",
                 b"IDLETIME",
-                idle,
+                idle.format(idle_s).as_bytes(),
             ];
             self.stored += 1;
-            return self.apply(None, (db, key), &args[..if value.idle_s > 0 { 8 } else { 6 }]);
+            return self.apply(None, (db, key), &args[..if idle_s > 0 { 8 } else { 6 }]);
         }
         match decode_or_explain(value.payload, Limits::default()) {
-            Ok(value) => self.store_pieces((db, key), value, &[b"LAST", deadline, idle]),
+            Ok(decoded) => {
+                self.stored += 1;
+                self.write(None, (db, key), Body::Pieces(decoded, value.expires_at, idle_s))
+            }
             Err(Refusal::Unsupported(what)) => self.skipped.add_key(db, key, what),
             Err(Refusal::Unreadable(_)) => {
                 bail!("the value of {} is damaged, or in an unknown format", name_key(db, key))
             }
         }
-    }
-
-    fn store_pieces(&mut self, key: (u64, &[u8]), value: OwnedValue, last: &[&[u8]]) -> Result<()> {
-        let (mut portions, mut portion, mut number, mut has_more) =
-            (Portions::new(value), Vec::new(), 0u64, true);
-        while has_more {
-            portion.clear();
-            has_more = portions.next(&mut portion);
-            // A portion is as long as its longest element.
-            let mut pieces = portion.chunks(PIECE_BYTES).peekable();
-            while let Some(piece) = pieces.next() {
-                let digits = number.to_string();
-                let mut args: Vec<&[u8]> =
-                    vec![b"LARDER", b"PIECE", key.1, digits.as_bytes(), piece];
-                match (pieces.peek(), has_more) {
-                    (Some(_), _) => args.push(b"MORE"),
-                    (None, true) => args.push(b"PART"),
-                    (None, false) => args.extend(last),
-                }
-                self.apply(None, key, &args)?;
-                number += 1;
-            }
-        }
-        self.stored += 1;
-        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@
 
 #define _GNU_SOURCE
 #include <errno.h>
+#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,11 +38,23 @@ static void delay(int descriptor) {
     }
 }
 
+/* With the fault `large-blocks`, direct I/O needs blocks of 16 KB. */
+static int is_misaligned(int descriptor, size_t size, off64_t offset) {
+    if (has_fault(descriptor, "large-blocks") && fcntl(descriptor, F_GETFL) & O_DIRECT && (size | offset) % 16384) {
+        errno = EINVAL;
+        return 1;
+    }
+    return 0;
+}
+
 ssize_t pread64(int descriptor, void *buffer, size_t size, off64_t offset) {
     static atomic_int begun;
     delay(descriptor);
     for (begun += has_fault(descriptor, "gather"); has_fault(descriptor, "gather") && begun % GATHERED;) {
         usleep(1000);
+    }
+    if (is_misaligned(descriptor, size, offset)) {
+        return -1;
     }
     if (has_fault(descriptor, "unreadable")) {
         errno = EIO;
@@ -56,6 +69,9 @@ ssize_t pread64(int descriptor, void *buffer, size_t size, off64_t offset) {
 
 ssize_t pwrite64(int descriptor, const void *buffer, size_t size, off64_t offset) {
     delay(descriptor);
+    if (is_misaligned(descriptor, size, offset)) {
+        return -1;
+    }
     if (has_fault(descriptor, "full") || has_fault(descriptor, "unwritable")) {
         errno = has_fault(descriptor, "full") ? ENOSPC : EIO;
         return -1;

@@ -16,7 +16,7 @@ const FAULTS: [(&str, &str); 6] = [
 const FEW: usize = 3000;
 
 fn site_with_bad_disks() -> Site {
-    let mut site = Site::new();
+    let mut site = Site::on_disk();
     let library = preload_library("server/tier/bad_disk.c").display().to_string();
     site.environment = vec![
         ("LD_PRELOAD", library),
@@ -36,6 +36,11 @@ fn wait_warned(site: &Site, words: &str) {
     let is_it =
         |it: &Json| it["kind"] == "disk_tier" && it["text"].as_str().unwrap().contains(words);
     site.wait_status(1, |status| status["warnings"].as_array().unwrap().iter().any(is_it));
+}
+
+/// Returns whether a script without a result has ended, or has met a value that is unreadable.
+fn is_done_or_evicted(reply: &Value) -> bool {
+    *reply == Value::Null || reply.text().contains("its key was evicted")
 }
 
 /// Waits until the disk takes values again, and checks that it keeps them.
@@ -89,20 +94,70 @@ fn three_servers_leave_no_fragment_of_an_unreadable_value() {
     wait_for("the disk", || info(conn, "disk_values") == 40);
     (1..=3).for_each(|machine| set_fault(&site, machine, "unreadable", "cold"));
     for number in 0..10 {
-        assert_eq!(
-            conn.cmd(&format!("EVAL \"{}\" 1 key:{number}", append("KEYS[1]"))),
-            Value::Null
-        );
+        let declared = conn.cmd(&format!("EVAL \"{}\" 1 key:{number}", append("KEYS[1]")));
         let undeclared = conn.cmd(&format!("EVAL \"{}\" 0", append(&format!("'key:1{number}'"))));
         assert!(
-            undeclared == Value::Null || undeclared.text().contains("its key was evicted"),
-            "{undeclared:?}"
+            is_done_or_evicted(&declared) && is_done_or_evicted(&undeclared),
+            "{declared:?} {undeclared:?}"
         );
     }
     let across = String::from_iter((1..=20).map(|at| append(&format!("KEYS[{at}]"))));
     let keys = String::from_iter((20..40).map(|number| format!(" key:{number}")));
-    assert_eq!(conn.cmd(&format!("EVAL \"{across}\" 20{keys}")), Value::Null);
+    // Each attempt evicts at least one key.
+    wait_for("a script that finds no key", || {
+        let reply = conn.cmd(&format!("EVAL \"{across}\" 20{keys}"));
+        assert!(is_done_or_evicted(&reply), "{reply:?}");
+        reply == Value::Null
+    });
     assert_eq!(conn.cmd("DBSIZE").int(), 0);
+}
+
+#[test]
+fn a_transaction_in_steps_leaves_no_fragment_of_an_unreadable_value() {
+    let site = site_with_bad_disks();
+    let server = site.alone(&format!("--dir d --maxdisk 200mb --disk-at-once yes {ALL_KEYS}"));
+    let conn = &mut server.conn();
+    let bytes = random_bytes(100_000);
+    (0..300).for_each(|it| drop(conn.args(&[b"SET", format!("key:{it}").as_bytes(), &bytes])));
+    wait_for("the disk", || info(conn, "disk_values") == 300);
+    set_fault(&site, 1, "unreadable", "cold");
+    let replies = transaction(conn, (0..600).map(|it| format!("APPEND key:{} x", it / 2)));
+    // A key that is evicted before its first command starts anew, as those do whose values are read before the transaction.
+    let is_new = |pair: &&[Value]| **pair == [Value::Int(1), Value::Int(2)];
+    let failed = Vec::from_iter(replies.chunks(2).filter(|pair| !is_new(pair)).flatten());
+    assert!(
+        !failed.is_empty() && failed.iter().all(|it| it.text().contains("its key was evicted"))
+    );
+    assert_eq!(conn.cmd("DBSIZE").int(), 300 - failed.len() as i64 / 2);
+}
+
+#[test]
+fn a_file_system_with_large_blocks_loses_nothing() {
+    let site = site_with_bad_disks();
+    set_fault(&site, 1, "large-blocks", "cold");
+    let server = site.alone(&format!("--dir d {FLAGS}"));
+    let conn = &mut server.conn();
+    write(conn, "key:", 0..FEW, 0);
+    assert_eq!(found(conn, "key:", 0..FEW, 0), FEW);
+    assert_eq!(stats(conn)["problem"], "");
+}
+
+#[test]
+fn a_disk_that_is_slower_than_its_clients_costs_no_key() {
+    let site = site_with_bad_disks();
+    let server = site.alone("--dir d --maxmemory 4mb --maxdisk 400mb");
+    set_fault(&site, 1, "slow", "cold");
+    std::thread::scope(|scope| {
+        for client in 0..40 {
+            let mut conn = server.conn();
+            scope.spawn(move || {
+                let (key, value) = (format!("large:{client}"), random_bytes(1 << 20));
+                assert_eq!(conn.args(&[b"SET", key.as_bytes(), &value]), ok());
+                write(&mut conn, &format!("{client}:"), 0..50, 0);
+            });
+        }
+    });
+    assert_eq!(server.conn().cmd("DBSIZE").int(), 40 * 51);
 }
 
 #[test]
@@ -137,7 +192,7 @@ fn a_slow_disk_and_deleted_files_lose_nothing() {
 
 #[test]
 fn damaged_files_cost_only_the_values_that_are_hit() {
-    let site = Site::new();
+    let site = Site::on_disk();
     let server = site.alone("--dir d --maxmemory 4mb --maxdisk 20mb");
     let conn = &mut server.conn();
     write(conn, "key:", 0..FEW, 0);
@@ -165,8 +220,8 @@ fn damaged_files_cost_only_the_values_that_are_hit() {
 #[test]
 #[ignore = "needs mounts"]
 fn the_files_leave_room_on_a_small_disk() {
-    let site = Site::new();
-    let disk = SmallDisk::mount_sized(site.path("").to_str().unwrap(), "30m").unwrap();
+    let site = Site::on_disk();
+    let disk = SmallDisk::mount_as_disk(site.path("").to_str().unwrap(), "30m").unwrap();
     let server = site.alone(&format!("--disk-dir {} {FLAGS}", disk.path));
     let conn = &mut server.conn();
     write(conn, "key:", 0..2 * KEYS, 0);
@@ -202,7 +257,8 @@ fn three_servers_outlast_each_fault_at_a_primary_and_at_a_standby() {
                 &value(it, 1)[..1],
             ])
         };
-        assert!(pipe(conn, 0..keys, change).iter().all(|it| *it == Value::Null));
+        let replies = pipe(conn, 0..keys, change);
+        assert!(replies.iter().all(is_done_or_evicted));
         let kept = found(conn, "key:", 0..keys, 1);
         assert!(kept == keys || part == "node-1" && kept > keys * 2 / 3, "{kept}");
         wait_warned(&site, words);

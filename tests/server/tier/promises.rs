@@ -27,7 +27,7 @@ fn assert_filled(conn: &mut Conn, keys: usize, version: u64) {
 #[test]
 fn a_server_restarts_from_its_snapshot_and_its_log() {
     for files in ["", "--appendonly yes"] {
-        let site = Site::new();
+        let site = Site::on_disk();
         let flags = format!("--dir d {FLAGS} {ALL_KEYS} --noevict-prefixes job: {files}");
         let mut server = site.alone(&flags);
         let (conn, empty_mb) = (&mut server.conn(), server.peak_mb());
@@ -63,7 +63,7 @@ fn a_server_restarts_from_its_snapshot_and_its_log() {
 fn a_full_server_restarts_with_its_compressed_and_its_cold_values() {
     for files in ["", "--appendonly yes"] {
         let (site, flags) =
-            (Site::new(), format!("--dir d --maxmemory 8mb --maxdisk 16mb {files}"));
+            (Site::on_disk(), format!("--dir d --maxmemory 8mb --maxdisk 16mb {files}"));
         let server = site.alone(&flags);
         let conn = &mut server.conn();
         let field = |at| format!(",measurement_{at}_of_the_day:{}", fastrand::u32(..100_000));
@@ -84,7 +84,7 @@ fn a_full_server_restarts_with_its_compressed_and_its_cold_values() {
 
 #[test]
 fn backups_exports_and_imports_have_all_keys() {
-    let (site, other) = (Site::new(), Site::new());
+    let (site, other) = (Site::on_disk(), Site::on_disk());
     let flags = format!("--dir d {FLAGS} --noevict-prefixes job:");
     let (source, target) = (other.alone(&flags), site.alone(&flags));
     let empty_mb = target.peak_mb();
@@ -110,7 +110,7 @@ fn backups_exports_and_imports_have_all_keys() {
 
 #[test]
 fn three_servers_keep_them_through_a_failover_and_restarts() {
-    let (site, keys) = (Site::new(), 3 * KEYS);
+    let (site, keys) = (Site::on_disk(), 3 * KEYS);
     let flags = format!("{FLAGS} --noevict-prefixes job:");
     let mut servers = site.three(&flags);
     fill(&mut servers[0].conn(), keys);
@@ -135,7 +135,7 @@ fn three_servers_keep_them_through_a_failover_and_restarts() {
 
 #[test]
 fn three_servers_keep_them_through_a_join_and_a_leave() {
-    let (site, keys) = (Site::new(), 3 * KEYS);
+    let (site, keys) = (Site::on_disk(), 3 * KEYS);
     let flags = format!("{FLAGS} --noevict-prefixes job:");
     let servers = site.three(&flags);
     let conn = &mut servers[0].conn();
@@ -151,7 +151,7 @@ fn three_servers_keep_them_through_a_join_and_a_leave() {
 #[test]
 fn an_index_finds_cold_documents() {
     const DOCUMENTS: usize = 5000;
-    let site = Site::new();
+    let site = Site::on_disk();
     let server = site.alone(&format!("--dir d {FLAGS} {ALL_KEYS} --compression no"));
     let conn = &mut server.conn();
     let create = |name| {

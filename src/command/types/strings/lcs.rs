@@ -2,6 +2,7 @@
 
 use crate::command::options::int;
 use crate::command::row::Context;
+use crate::command::types::together::read_together;
 use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 
@@ -113,7 +114,7 @@ pub(crate) fn lcs(
     const TOO_LONG: Error =
         Error::new("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
     let max = cx.server.config.number_of(Setting::ProtoMaxBulkLen);
-    let values = cx.keyspace.read_all(args.from(1).take(2));
+    let values = read_together(cx.keyspace, args.from(1).take(2))?;
     let strings = values.iter().map(|value| value.map(|value| value.string()).transpose());
     let strings = strings.collect::<Result<Vec<_>, _>>().map_err(|_| OTHER_TYPE)?;
     let string = |at: usize| strings[at].as_deref().unwrap_or_default();

@@ -48,7 +48,7 @@ enum Value {
     /// The key does not exist, or this parcel is not decoded yet.
     Parcel(Option<Bytes>),
     Decoded(Option<Stored>),
-    /// It exists, and is too large.
+    /// It exists, and is too large or on disk.
     Exists,
     Unknown,
 }
@@ -310,8 +310,11 @@ impl Attempt {
         }
         let (asked, bytes_max) = (Instant::now(), bytes_max.min(FETCHED_BYTES_MAX / keys.len()));
         let (bytes_max, mut nodes) = (bytes_max.to_string(), Vec::with_capacity(keys.len()));
+        // A script may never need a value that it has declared, so that is not worth a read from disk.
+        let spares_disk = self.router.server().metadata.supports(Feature::ResidentCopies);
+        let what: &[u8] = if spares_disk { b"RESIDENT" } else { b"KEY" };
         for &(db, key) in &keys {
-            let fetch = ArgsBuf::build(&[b"LARDER", b"FETCH", key, bytes_max.as_bytes(), b"KEY"]);
+            let fetch = ArgsBuf::build(&[b"LARDER", b"FETCH", key, bytes_max.as_bytes(), what]);
             let (node, mut request) = (self.owner(slot_of(key))?, BytesMut::new());
             fetch.args().encode_into(&mut request);
             let index = self.enlist(node, lookup(fetch.args())?).await?;

@@ -23,6 +23,8 @@ pub(crate) enum Kind {
     Completions = 8,
     /// The messages and subscriptions of coordinators. They need feature level 4.
     Messages = 9,
+    /// The import that is under way. It needs feature level 5.
+    Import = 10,
 }
 
 /// State of one [`Kind`] in a server `S`. No shard is locked during these calls.

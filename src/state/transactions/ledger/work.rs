@@ -1,8 +1,8 @@
 //! What a node's branch of a transaction will do if it commits, and how its keys would look then.
 
-use crate::disk::Read;
 use crate::resp::{ArgsBuf, Output, Proto};
 use crate::state::Allowance;
+use crate::store::Read;
 use crate::store::{FillLease, FillStats, Stored};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -60,8 +60,10 @@ pub(crate) struct Work {
     pub(crate) layers: BTreeMap<u8, Layer>,
     /// The keys of the store that drafts depend on, in case they are evicted.
     pub(crate) originals: HashMap<(u8, Vec<u8>), Stored>,
-    /// The cold values of its steps, so that the commit need not wait for the disk.
+    /// Cold values of its steps, so that the commit need not wait for the disk.
     pub(crate) values: Vec<Arc<Read>>,
+    /// The memory of the cold values that its drafts have changed.
+    pub(crate) returned_bytes: usize,
     /// Those of which a standby knows only the names: the owner has evicted them, or not sent them yet.
     pub(crate) missing: BTreeSet<(u8, Vec<u8>)>,
     /// The time of all its commands, once one has been executed.
