@@ -1,6 +1,5 @@
 //! `larder client` (a single command, a script from standard input, or a prompt) and `larder stats`.
 
-mod compat;
 mod complete;
 pub(crate) mod connection;
 mod execute;
@@ -20,15 +19,6 @@ mod state;
 pub mod stats;
 pub(crate) mod table;
 
-#[path = "deprecated/client/cluster.rs"]
-pub mod cluster;
-#[path = "deprecated/client/leave.rs"]
-pub mod leave;
-#[path = "deprecated/client/rebalance.rs"]
-pub mod rebalance;
-#[path = "deprecated/client/voters.rs"]
-pub mod voters;
-
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
@@ -40,7 +30,6 @@ use execute::{execute, is_word, style};
 use format::Style;
 pub(crate) use outcome::exit_code;
 
-pub use compat::*;
 pub(crate) use options::{ClientOptions, DEFAULT_ADDR};
 
 /// Separates the address from the command. ADDR is optional; if it is missing, clap stores the first word of the

@@ -125,7 +125,7 @@
 //! 5. *addressed*: keys are handed over only to a process that knows the table which has admitted their next owner.
 //! 6. *refuse*: a next owner evicts nothing for the keys of a stopping server that can save them.
 //!
-//! Below feature level 2, a cluster parks its slots instead (`cluster/compat/parked.rs`).
+//! Below feature level 2, a cluster parks its slots instead (`cluster/parked.rs`).
 //!
 //! # After a crash
 //!
@@ -159,7 +159,6 @@
 
 mod authority;
 pub(crate) mod commit;
-mod compat;
 pub(crate) mod failover;
 mod follower;
 mod handle;
@@ -169,6 +168,7 @@ mod links;
 pub(crate) mod metadata;
 pub(crate) mod migration;
 pub(crate) mod outlook;
+mod parked;
 mod ports;
 mod protocol;
 mod rules;
@@ -186,8 +186,6 @@ pub use authority::{
     Action as AuthorityAction, Authority, Conflict, Decider, Decision, FileAuthority,
     GroupAuthority, Peer, TableAuthority,
 };
-pub(crate) use compat::parked::Claim;
-pub use compat::*;
 #[cfg(test)]
 use follower::Retry;
 pub use follower::{Follower, Route};
@@ -203,6 +201,7 @@ pub use lease::{Action as NodeAction, Identity, Lease, capacity};
 pub use migration::copies::StringCopy;
 pub use migration::imports::{Imports, Incomplete, Outdated};
 pub(crate) use migration::transfers::{LostKeys, Transfers};
+pub(crate) use parked::Claim;
 pub use ports::{Port, Ports};
 pub use protocol::message::{Copied, Grant, Heartbeat, Move, Role};
 pub use protocol::proof::{Asked, Challenge, Expected, Secret};

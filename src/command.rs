@@ -7,7 +7,6 @@ mod clients;
 mod cluster;
 pub(crate) mod cold;
 mod columns;
-mod compat;
 pub(crate) mod confinement;
 mod connection;
 mod databases;
@@ -58,7 +57,6 @@ pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 pub(crate) use admin::voters::voter_order;
 pub(crate) use cluster::{is_used_as_replica, slot_is_moving};
 pub(crate) use columns::{Across, Action, Outage, Runner, SearchCommand};
-pub use compat::*;
 pub(crate) use connection::names_user;
 pub(crate) use dump::NO_STREAM_FORMAT;
 pub(crate) use executor::Actor;
@@ -76,8 +74,8 @@ pub(crate) use replay::Replay;
 pub(crate) use replicas::{Copies, NO_LOG, ReplicaWait, has_standby_log, is_logging};
 pub(crate) use room::{adds_elements, bound_of, freed_bytes, make_room, stored_bytes};
 pub use row::{
-    Burst, Check, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs,
-    Start, Wait, Waits, Walk,
+    Burst, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs, Start,
+    Wait, Waits, Walk,
 };
 pub(crate) use scratch::Scratch;
 pub(crate) use scripting::scripts::{

@@ -4,7 +4,6 @@
 mod address;
 mod certificates;
 mod choices;
-mod compat;
 pub(crate) mod file;
 mod misuse;
 mod param;
@@ -21,7 +20,6 @@ pub(crate) use address::{
     DEFAULT_HOST, DEFAULT_PORT, canonical, check_address, join_address, port_of, split_addresses,
 };
 pub(crate) use choices::{Atomicity, DebugAccess, NewChannels, NodeAuth, Recovery, SyncPolicy};
-pub use compat::*;
 pub(crate) use misuse::Misuse;
 pub use param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};

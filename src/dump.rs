@@ -6,7 +6,6 @@
 //! strings.
 
 pub(crate) mod aof;
-mod compat;
 mod frozen;
 mod kind;
 mod limits;
@@ -25,7 +24,6 @@ mod tests;
 mod values;
 mod write;
 
-pub use compat::{Decoded, decode, encode, encode_whole};
 pub use limits::Limits;
 pub(crate) use portions::{
     Assembly, ON_DISK, Portions, append_part, append_shifted, with_shifted_fields,
@@ -138,7 +136,7 @@ pub fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
 ///
 /// # Errors
 ///
-/// The same as for [`decode`].
+/// The same as for [`decode_or_explain`].
 pub fn decode_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Unreadable> {
     let (content, _) = content(payload).ok_or(Unreadable::Footer)?;
     let mut reader = Reader { rest: content, room: LIBRARIES_BYTES_MAX };

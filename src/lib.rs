@@ -147,8 +147,7 @@
 //! - `glob`: the patterns of keys and channels.
 //! - `short`: compares and copies short byte strings.
 //!
-//! `deprecated` stands above this order, and keeps public names that have been replaced. What a module keeps only for
-//! earlier releases is in its `compat`.
+//! Larder is a program, and has no Rust API. Only what the binary, the tests and the benchmarks import is `pub`.
 //!
 //! Handlers get the session and the state of their server. These know a command only by its [`spec::Spec`].
 //!
@@ -181,7 +180,6 @@ pub mod collections;
 pub mod command;
 pub mod config;
 pub mod coordinator;
-mod deprecated;
 mod disk;
 pub mod dump;
 mod extensions;

@@ -24,7 +24,6 @@
 //! for [`LINKS_MS`]), so that no more requests for them arrive; publishes the new fence, after which none is in flight;
 //! informs the authority; and removes their keys. So moves cause no refused requests.
 
-mod compat;
 mod coordinator;
 mod disk;
 mod duplicate;
@@ -35,6 +34,7 @@ mod metadata;
 mod narration;
 mod network;
 mod node;
+mod parking;
 mod prefetch;
 mod raft;
 mod service;
@@ -45,7 +45,6 @@ mod steps;
 mod tasks;
 mod wire;
 
-pub use compat::*;
 pub use disk::DataDir;
 pub(crate) use disk::stored_metadata;
 pub use key::ClusterKey;
@@ -140,7 +139,7 @@ impl Member {
             .or(remembered);
         cluster.into_iter().for_each(|cluster| _ = server.process.home.set(cluster));
         let open = |node: NodeHandle| {
-            let parking = compat::parking::Parking::new(node.clone(), handle.clone())?;
+            let parking = parking::Parking::new(node.clone(), handle.clone())?;
             anyhow::Ok((parking, member_file::MemberFile::open(node)?))
         };
         let files = server.node_handle().map(open).transpose()?;

@@ -3,7 +3,6 @@
 
 mod blocking;
 mod cold;
-mod compat;
 mod following;
 pub(crate) mod inheritance;
 mod intake;
@@ -27,7 +26,6 @@ use crate::resp::{Args, Error};
 use crate::server::Server;
 use crate::state::NodeHandle;
 use crate::store::{self, Busy, Keyspace, LockSet, Store};
-pub use compat::*;
 use member::Member;
 use relay::Relay;
 use std::cell::{Cell, OnceCell};

@@ -3,7 +3,6 @@
 //! A node builds its `Statistics`; a coordinator requests those of its nodes, as JSON, and merges them into its
 //! own. So the data is in a form that can be added exactly: histograms, not percentiles.
 
-mod compat;
 mod compression;
 mod disk;
 mod exempt;
@@ -14,7 +13,6 @@ mod render;
 mod standbys;
 mod transactions;
 
-pub use compat::*;
 pub(crate) use compression::{PrefixSavings, Savings};
 pub(crate) use exempt::Exempt;
 pub(crate) use indexes::IndexReport;

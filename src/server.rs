@@ -8,7 +8,6 @@ mod backlog;
 mod balance;
 mod coalesce;
 mod colocation;
-mod compat;
 mod connection;
 mod cores;
 mod defragment;
@@ -34,7 +33,6 @@ mod tls;
 mod upkeep;
 mod workers;
 
-pub use compat::*;
 pub use dispatch::{BATCH_MAX, Call, Outcome, Service};
 pub use handle::LoopbackConnector;
 pub use input::Usage;

@@ -207,8 +207,6 @@ pub mod flag {
     pub(crate) const WRAPS_REQUEST: u64 = 1 << 41;
     /// CLIENT CACHING still applies to the command after it.
     pub(crate) const KEEPS_CACHING: u64 = 1 << 48;
-    /// The flags that a subcommand gets from its container.
-    pub(crate) const INHERITED: u64 = OF_LARDER | KEEPS_CACHING;
     /// May write a key in the database that one of its arguments names.
     pub(crate) const NAMES_DB: u64 = 1 << 49;
     /// Takes or ends the fill lease of its key. Other writes void that lease.
@@ -421,18 +419,6 @@ pub(crate) enum Class {
     Fast,
     /// Such requests that only read. Their replies need not queue behind those that wait for a standby or a log.
     Reads,
-    /// Commands that may take long to execute (`flag::SLOW`).
-    Slow,
-    /// Other requests that may take long to transfer, or whose replies may.
-    Large,
-}
-
-/// Kept for programs that use an earlier release.
-#[deprecated(note = "the classes of links are internal")]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LinkClass {
-    /// Requests that are executed quickly.
-    Fast,
     /// Commands that may take long to execute (`flag::SLOW`).
     Slow,
     /// Other requests that may take long to transfer, or whose replies may.

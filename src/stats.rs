@@ -396,20 +396,6 @@ impl Stats {
     }
 }
 
-/// Kept for programs that use an earlier release.
-#[deprecated(note = "use `stats::Timestamp`")]
-pub type Moment = Timestamp;
-
-#[deprecated(note = "use `inspect::doctor`")]
-#[path = "deprecated/stats/doctor.rs"]
-pub mod doctor;
-#[deprecated(note = "use `inspect::info`")]
-#[path = "deprecated/stats/info.rs"]
-pub mod info;
-#[deprecated(note = "use `report`")]
-#[path = "deprecated/stats/report.rs"]
-pub mod report;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,5 @@
 //! What the releases have promised still holds. `tests/releases/record.py` has recorded their names and files.
 
-mod api;
 mod data;
 
 use std::collections::BTreeSet;

@@ -31,7 +31,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The parts "mixed", "upgrade" and "api" build earlier releases.
+          # The parts "mixed" and "upgrade" build earlier releases.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-node@v4

@@ -16,10 +16,6 @@ mod transactions;
 mod view;
 mod watch;
 
-mod compat;
-
-pub use compat::*;
-
 use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;

@@ -94,10 +94,6 @@ pub struct ClusterHandle {
     pub routes: watch::Sender<Arc<SlotTable>>,
     /// The source of CLUSTER and `LARDER CLUSTER`.
     pub(crate) views: watch::Sender<Arc<ClusterView>>,
-    /// A copy of that.
-    #[deprecated(note = "read `LARDER CLUSTER`")]
-    #[allow(deprecated, reason = "so is its type")]
-    pub view: watch::Sender<Arc<super::View>>,
     /// Whether this member serves, as last determined by its membership.
     pub service: watch::Sender<Service>,
     /// The connected members.
@@ -164,8 +160,6 @@ impl ClusterHandle {
             ports: watch::Sender::new(workers.is_none().then(Ports::default)),
             routes: watch::Sender::new(Arc::new(SlotTable::awaited())),
             views: watch::Sender::default(),
-            #[allow(deprecated, reason = "only `publish_view` writes it")]
-            view: watch::Sender::default(),
             service: watch::Sender::new(Service::starting(now_ms())),
             contacts: watch::Sender::default(),
             spoken: watch::Sender::default(),
@@ -203,7 +197,6 @@ impl ClusterHandle {
 
     /// Replaces the view, and returns the one before.
     pub(crate) fn publish_view(&self, view: Arc<ClusterView>) -> Arc<ClusterView> {
-        self.publish_deprecated_view(&view);
         self.views.send_replace(view)
     }
 

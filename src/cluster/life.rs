@@ -77,7 +77,7 @@ pub(crate) struct Facts {
     pub(crate) is_quiet: bool,
 }
 
-/// Below feature level 2, a stop of the cluster parks all slots (`compat/parked.rs`).
+/// Below feature level 2, a stop of the cluster parks all slots (`parked.rs`).
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) enum Parked {
     #[default]

@@ -102,9 +102,6 @@ pub(crate) struct ClusterTable {
     pub(crate) losses: Vec<Loss>,
     #[serde(rename = "standbys", default, skip_serializing_if = "Option::is_none")]
     pub(crate) annex: Option<Box<Annex>>,
-    /// For deprecated methods that lend a public table.
-    #[serde(skip)]
-    pub(crate) lent: crate::cluster::compat::table::Lent,
 }
 
 impl Default for ClusterTable {
@@ -117,7 +114,6 @@ impl Default for ClusterTable {
             slots,
             losses: Vec::new(),
             annex: None,
-            lent: Default::default(),
         }
     }
 }

@@ -1,13 +1,14 @@
-//! A row as the command table writes it.
+//! The columns of the command table that say how a command runs.
 //!
-//! Programs that use a released version of this crate may construct a [`Command`], so that type cannot get another
-//! field. The table therefore consists of the private [`Row`], from which the public rows are derived at compile time.
 //! Code outside the commands reads a column of the row instead of comparing the name. `tests/tidy/names.rs` checks that,
 //! and lists the exceptions.
 
-use super::row::{Check, Command, Handler, Run};
-use crate::spec::{Apart, Each, Group, Keys, Lock, Merge, Route, Spec, flag};
+use crate::resp::{Args, Error};
+use crate::spec::{Apart, Each, Merge};
 use crate::state::Topic;
+
+/// Checks a request.
+pub type Check = fn(Args<'_>) -> Result<(), Error>;
 
 /// How a command runs if its keys are on several nodes and depend on each other. Transactions
 /// (`coordinator/transaction/across.rs`) and imports (`tools/import/across.rs`) choose their steps by it.
@@ -50,7 +51,7 @@ impl Across {
     }
 
     /// Returns what a coordinator without transactions can do for keys in several slots.
-    const fn apart(self) -> Option<Apart> {
+    pub(super) const fn apart(self) -> Option<Apart> {
         let absent = self.reply_without_source();
         match self {
             Across::Rename { .. } => Some(Apart::Refuse { check: |_| Ok(()), absent }),
@@ -158,141 +159,4 @@ pub(crate) enum Outage {
     /// It works while the keys are withheld. Its reply names keys, so without a leader it works only before the first
     /// grant, when there are none.
     WorksUntilGranted,
-}
-
-/// A command or subcommand. Its public row has `spec`, `run` and the subcommands.
-pub(super) struct Row {
-    pub(super) spec: Spec,
-    pub(super) run: Run,
-    pub(super) subcommands: &'static [Row],
-    pub(super) across: Across,
-    pub(super) runner: Runner,
-    pub(super) action: Action,
-    pub(super) outage: Outage,
-}
-
-/// Fills an array until its rows are derived.
-const PLACEHOLDER: Row =
-    row(("", 0, 0, "", "", ""), Group::Generic, Keys::NONE, Route::Local, Lock::None, |_, _, _| {
-        Ok(())
-    });
-
-/// The descriptive part of a row: name, arity, flags, since, syntax, summary.
-pub(super) type About = (&'static str, i16, u64, &'static str, &'static str, &'static str);
-
-/// Returns a row with the defaults in all other columns.
-pub(super) const fn row(
-    about: About,
-    group: Group,
-    keys: Keys,
-    route: Route,
-    lock: Lock,
-    handler: Handler,
-) -> Row {
-    let (name, arity, flags, since, syntax, summary) = about;
-    let spec = Spec {
-        name,
-        arity,
-        keys,
-        flags,
-        group,
-        since,
-        route,
-        lock,
-        syntax,
-        summary,
-        touches: &[],
-        apart: None,
-    };
-    let run = Run {
-        handler,
-        check_slots: None,
-        combine: None,
-        wait: None,
-        walk: None,
-        burst: None,
-        follow: None,
-        growth: None,
-        runs: None,
-    };
-    Row {
-        spec,
-        run,
-        subcommands: &[],
-        across: Across::Read,
-        runner: Runner::Handler,
-        action: Action::Plain,
-        outage: Outage::Default,
-    }
-}
-
-impl Row {
-    pub(super) const fn across(self, across: Across) -> Row {
-        Row { across, ..self }
-    }
-
-    /// Also sets the flags that the runner needs.
-    pub(super) const fn run_by(mut self, runner: Runner) -> Row {
-        self.spec.flags |= match runner {
-            Runner::Wait => flag::REPLICAS,
-            Runner::Flush => flag::FLUSH,
-            Runner::EditUsers | Runner::Save | Runner::Purge => flag::BARRIER,
-            Runner::Export | Runner::Replicate => flag::BARRIER,
-            Runner::Search(_) | Runner::SearchAtNode => flag::SEARCH | flag::BARRIER,
-            Runner::Handler | Runner::EditSettings | Runner::TxnStep | Runner::Apply => 0,
-        };
-        Row { runner, ..self }
-    }
-
-    pub(super) const fn does(self, action: Action) -> Row {
-        Row { action, ..self }
-    }
-
-    pub(super) const fn in_outage(self, outage: Outage) -> Row {
-        Row { outage, ..self }
-    }
-
-    const fn public(&self, inherited_flags: u64, subcommands: &'static [Command]) -> Command {
-        let (flags, apart) = (self.spec.flags | inherited_flags, self.across.apart());
-        Command { spec: Spec { flags, apart, ..self.spec }, run: Run { ..self.run }, subcommands }
-    }
-}
-
-/// Returns the number of subcommands of all rows.
-pub(super) const fn count_subcommands(rows: &[Row]) -> usize {
-    let (mut count, mut at) = (0, 0);
-    while at < rows.len() {
-        count += rows[at].subcommands.len();
-        at += 1;
-    }
-    count
-}
-
-/// Derives the public rows of all `N` subcommands, container by container.
-pub(super) const fn public_subcommands<const N: usize>(rows: &[Row]) -> [Command; N] {
-    let (mut all, mut next, mut at) = ([const { PLACEHOLDER.public(0, &[]) }; N], 0, 0);
-    while at < rows.len() {
-        let (Row { spec, subcommands, .. }, first) = (&rows[at], next);
-        while next - first < subcommands.len() {
-            all[next] = subcommands[next - first].public(spec.flags & flag::INHERITED, &[]);
-            next += 1;
-        }
-        at += 1;
-    }
-    all
-}
-
-/// Derives the public rows of all `N` commands. `rest` is the result of [`public_subcommands`].
-pub(super) const fn public_commands<const N: usize>(
-    rows: &[Row],
-    mut rest: &'static [Command],
-) -> [Command; N] {
-    let (mut all, mut at) = ([const { PLACEHOLDER.public(0, &[]) }; N], 0);
-    while at < N {
-        let own;
-        (own, rest) = rest.split_at(rows[at].subcommands.len());
-        all[at] = rows[at].public(0, own);
-        at += 1;
-    }
-    all
 }

@@ -1,6 +1,6 @@
 //! Numbers the rows of a command table, and finds them by their case-insensitive names.
 
-use super::columns::{Across, Action, Outage, Row, Runner};
+use super::columns::{Action, Runner};
 use super::row::Command;
 use crate::resp::{Args, Error};
 use crate::spec::{Entry, Lock, flag};
@@ -21,20 +21,23 @@ pub struct Numbered {
     pub is_single_key: bool,
     /// Whether a connection passes it straight to its service, if the client has no restrictions.
     pub(crate) is_plain: bool,
-    pub(crate) across: Across,
-    pub(crate) runner: Runner,
-    pub(crate) action: Action,
-    pub(crate) outage: Outage,
+}
+
+impl std::ops::Deref for Numbered {
+    type Target = Command;
+
+    fn deref(&self) -> &Command {
+        self.row
+    }
 }
 
 impl Numbered {
-    fn new(id: u16, private: &Row, row: &'static Command, full_name: &'static str) -> Self {
-        let Row { across, runner, action, outage, .. } = *private;
+    fn new(id: u16, row: &'static Command, full_name: &'static str) -> Self {
         let is_single_key = row.keys.is_one() && row.lock == Lock::Keys;
         // The node starts the last two runners, so the connection has nothing to do for them.
-        let is_plain = matches!(runner, Runner::Handler | Runner::TxnStep | Runner::Apply)
+        let is_plain = matches!(row.runner, Runner::Handler | Runner::TxnStep | Runner::Apply)
             && row.flags & (flag::BARRIER | flag::PROTECTED | flag::EXTENSION) == 0;
-        Numbered { id, row, full_name, is_single_key, is_plain, across, runner, action, outage }
+        Numbered { id, row, full_name, is_single_key, is_plain }
     }
 
     /// Returns the kind of the subscriptions that the command begins or ends.
@@ -61,24 +64,21 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Creates the index of a table, given its private rows and the public ones that are derived from them.
-    pub(super) fn new(rows: &[Row], commands: &'static [Command]) -> Self {
+    pub(super) fn new(commands: &'static [Command]) -> Self {
         let mut index =
             Index { rows: Vec::new(), entries: Vec::new(), buckets: vec![EMPTY; BUCKETS] };
-        for (private, row) in rows.iter().zip(commands) {
+        for row in commands {
             let id = index.rows.len() as u16;
-            index.rows.push(Numbered::new(id, private, row, row.name));
+            index.rows.push(Numbered::new(id, row, row.name));
             let mut bucket = hash(row.name.as_bytes());
             while index.buckets[bucket % BUCKETS] != EMPTY {
                 bucket += 1;
             }
             index.buckets[bucket % BUCKETS] = id;
-            for ((private, subrow), id) in
-                private.subcommands.iter().zip(row.subcommands).zip(id + 1..)
-            {
+            for (subrow, id) in row.subcommands.iter().zip(id + 1..) {
                 // Leaked once per process: the table is static.
                 let full_name = format!("{}|{}", row.name, subrow.name).leak();
-                index.rows.push(Numbered::new(id, private, subrow, full_name));
+                index.rows.push(Numbered::new(id, subrow, full_name));
             }
         }
         index.entries = index.rows.iter().map(entry).collect();

@@ -1,8 +1,8 @@
 //! A row of the command table: the specification of a command, and the functions that execute it.
 
+use super::columns::{Across, Action, Check, Outage, Runner};
 use crate::resp::{Args, Error, Proto, Reply};
-use crate::spec::Spec;
-use crate::spec::flag;
+use crate::spec::{Group, Keys, Lock, Route, Spec, flag};
 use crate::state::{BlockingRequest, Server, Session};
 use crate::stats::clock::unix_at;
 use crate::store::{self, Keyspace, Value};
@@ -21,6 +21,10 @@ pub struct Command {
     pub run: Run,
     /// The subcommands, if it is a container.
     pub subcommands: &'static [Command],
+    pub(crate) across: Across,
+    pub(crate) runner: Runner,
+    pub(crate) action: Action,
+    pub(crate) outage: Outage,
 }
 
 impl Deref for Command {
@@ -29,6 +33,93 @@ impl Deref for Command {
     fn deref(&self) -> &Spec {
         &self.spec
     }
+}
+
+/// The descriptive part of a row: name, arity, flags, since, syntax, summary.
+pub(super) type About = (&'static str, i16, u64, &'static str, &'static str, &'static str);
+
+/// Returns a row with the defaults in all other columns.
+pub(super) const fn row(
+    about: About,
+    group: Group,
+    keys: Keys,
+    route: Route,
+    lock: Lock,
+    handler: Handler,
+) -> Command {
+    let (name, arity, flags, since, syntax, summary) = about;
+    let spec = Spec {
+        name,
+        arity,
+        keys,
+        flags,
+        group,
+        since,
+        route,
+        lock,
+        syntax,
+        summary,
+        touches: &[],
+        apart: None,
+    };
+    let run = Run {
+        handler,
+        check_slots: None,
+        combine: None,
+        wait: None,
+        walk: None,
+        burst: None,
+        follow: None,
+        growth: None,
+        runs: None,
+    };
+    Command {
+        spec,
+        run,
+        subcommands: &[],
+        across: Across::Read,
+        runner: Runner::Handler,
+        action: Action::Plain,
+        outage: Outage::Default,
+    }
+}
+
+impl Command {
+    pub(super) const fn across(mut self, across: Across) -> Command {
+        self.spec.apart = across.apart();
+        Command { across, ..self }
+    }
+
+    /// Also sets the flags that the runner needs.
+    pub(super) const fn run_by(mut self, runner: Runner) -> Command {
+        self.spec.flags |= match runner {
+            Runner::Wait => flag::REPLICAS,
+            Runner::Flush => flag::FLUSH,
+            Runner::EditUsers | Runner::Save | Runner::Purge => flag::BARRIER,
+            Runner::Export | Runner::Replicate => flag::BARRIER,
+            Runner::Search(_) | Runner::SearchAtNode => flag::SEARCH | flag::BARRIER,
+            Runner::Handler | Runner::EditSettings | Runner::TxnStep | Runner::Apply => 0,
+        };
+        Command { runner, ..self }
+    }
+
+    pub(super) const fn does(self, action: Action) -> Command {
+        Command { action, ..self }
+    }
+
+    pub(super) const fn in_outage(self, outage: Outage) -> Command {
+        Command { outage, ..self }
+    }
+}
+
+/// Gives some subcommands a flag of their container.
+pub(super) const fn all_with<const N: usize>(flag: u64, mut rows: [Command; N]) -> [Command; N] {
+    let mut at = 0;
+    while at < N {
+        rows[at].spec.flags |= flag;
+        at += 1;
+    }
+    rows
 }
 
 /// The function that executes a command. An `Err` becomes the error reply, so the function must not have written
@@ -97,9 +188,6 @@ pub type Follow = fn(&Server, Args<'_>, &mut PredictedSession);
 
 /// Builds the reply to a request from the values of its keys, in the order of the row's key ranges.
 pub type Combine = fn(&[Option<Value<'_>>], Args<'_>, &mut Reply<'_>) -> Result<(), Error>;
-
-/// Checks a request.
-pub type Check = fn(Args<'_>) -> Result<(), Error>;
 
 /// What a request blocks on.
 pub struct Waits {

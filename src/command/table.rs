@@ -4,11 +4,11 @@ use super::admin::intake;
 use super::admin::{config, debug, failover, import, larder, mirror};
 use super::admin::{latency, leaving, metadata};
 use super::admin::{saving, server, slowlog, stop, voters};
-use super::columns::{About, Across, Action, Outage, Row, Runner, SearchCommand, row};
-use super::columns::{count_subcommands, public_commands, public_subcommands};
+use super::columns::{Across, Action, Check, Outage, Runner, SearchCommand};
 use super::index::Index;
 use super::pubsub;
-use super::row::{Burst, Check, Combine, Command, Follow, Growth, Handler, Run, Runs, Start, Wait};
+use super::row::{About, Command, Run, Runs, all_with, row};
+use super::row::{Burst, Combine, Follow, Growth, Handler, Start, Wait};
 use super::scripting::{functions, libraries, scripts, trial};
 use super::types::streams::{self, claiming, deleting, groups, info, read};
 use super::types::strings::{compare, fills, increx, lcs, numbers, set};
@@ -68,12 +68,12 @@ const FIELDS: Touch = Touch {
 };
 
 /// Returns a command that accesses its keys in these ways.
-const fn on(touches: &'static [Touch], command: Row) -> Row {
-    Row { spec: Spec { touches, ..command.spec }, ..command }
+const fn on(touches: &'static [Touch], command: Command) -> Command {
+    Command { spec: Spec { touches, ..command.spec }, ..command }
 }
 
 /// Returns a command that reads streams, also on several nodes.
-const fn reading(command: Row, merge: Merge) -> Row {
+const fn reading(command: Command, merge: Merge) -> Command {
     waiting(command.across(Across::ReadStreams(read::each, merge)), read::wait)
 }
 
@@ -90,18 +90,18 @@ const AROUND_MEMBER: Keys = Keys::new(&[
 ]);
 
 /// Returns a command whose keys are in one slot.
-const fn keyed(about: About, group: Group, keys: Keys, handler: Handler) -> Row {
+const fn keyed(about: About, group: Group, keys: Keys, handler: Handler) -> Command {
     row(about, group, keys, Route::OneSlot, Lock::Keys, handler)
 }
 
 /// Returns a command for one key of a registered type.
-const fn of_extension(about: About, handler: Handler) -> Row {
+const fn of_extension(about: About, handler: Handler) -> Command {
     let command = keyed(about, Group::Generic, Keys::ONE, handler);
-    Row { spec: Spec { flags: command.spec.flags | EXTENSION, ..command.spec }, ..command }
+    Command { spec: Spec { flags: command.spec.flags | EXTENSION, ..command.spec }, ..command }
 }
 
 /// Returns a command that is split by key.
-const fn split(about: About, group: Group, keys: Keys, merge: Merge, handler: Handler) -> Row {
+const fn split(about: About, group: Group, keys: Keys, merge: Merge, handler: Handler) -> Command {
     row(about, group, keys, Route::Split(merge), Lock::Keys, handler)
 }
 
@@ -111,80 +111,85 @@ const fn combined(
     group: Group,
     keys: Keys,
     (handler, combine): (Handler, Combine),
-) -> Row {
+) -> Command {
     let command = row(about, group, keys, Route::Combine, Lock::Keys, handler);
-    Row { run: Run { combine: Some(combine), ..command.run }, ..command }
+    Command { run: Run { combine: Some(combine), ..command.run }, ..command }
 }
 
 /// Returns a command that blocks its client if there is nothing to return.
-const fn waiting(command: Row, wait: Wait) -> Row {
-    Row { run: Run { wait: Some(wait), ..command.run }, ..command }
+const fn waiting(command: Command, wait: Wait) -> Command {
+    Command { run: Run { wait: Some(wait), ..command.run }, ..command }
 }
 
 /// Returns a command that begins or ends subscriptions, as its route says.
-const fn subscription(about: About, route: Route, topic: Topic, handler: Handler) -> Row {
+const fn subscription(about: About, route: Route, topic: Topic, handler: Handler) -> Command {
     row(about, Group::Pubsub, Keys::NONE, route, Lock::None, handler)
         .does(Action::Subscription(topic))
 }
 
 /// Returns a command that is executed by the node of its channel.
-const fn of_channel(about: About, handler: Handler) -> Row {
+const fn of_channel(about: About, handler: Handler) -> Command {
     row(about, Group::Pubsub, Keys::NONE, Route::Channel, Lock::None, handler)
 }
 
 /// Returns PUBLISH or SPUBLISH.
-const fn publishing(about: About, handler: Handler, burst: Burst) -> Row {
+const fn publishing(about: About, handler: Handler, burst: Burst) -> Command {
     let command = of_channel(about, handler);
-    Row { run: Run { burst: Some(burst), ..command.run }, ..command }
+    Command { run: Run { burst: Some(burst), ..command.run }, ..command }
 }
 
 /// Returns a command about the channels of all nodes.
-const fn of_channels(about: About, merge: Merge, handler: Handler) -> Row {
+const fn of_channels(about: About, merge: Merge, handler: Handler) -> Command {
     row(about, Group::Pubsub, Keys::NONE, Route::AllNodes(merge), Lock::None, handler)
 }
 
 /// Returns SORT or SORT_RO, which also read keys that depend on the elements.
-const fn sorting(about: About, keys: Keys) -> Row {
+const fn sorting(about: About, keys: Keys) -> Command {
     let command = row(about, Group::Generic, keys, Route::OneSlot, Lock::All, sort::sort_key);
     checked(command, sort::check_slots).across(Across::Sort)
 }
 
 /// Returns a command whose options decide whether a coordinator can execute it.
-const fn checked(command: Row, check: Check) -> Row {
-    Row { run: Run { check_slots: Some(check), ..command.run }, ..command }
+const fn checked(command: Command, check: Check) -> Command {
+    Command { run: Run { check_slots: Some(check), ..command.run }, ..command }
 }
 
 /// Returns a command that both nodes and coordinators execute locally.
-const fn local(about: About, group: Group, handler: Handler) -> Row {
+const fn local(about: About, group: Group, handler: Handler) -> Command {
     row(about, group, Keys::NONE, Route::Local, Lock::None, handler)
 }
 
 /// Returns a command of search. It sees the client's earlier writes, so it waits for their replies.
-const fn of_search(about: About, runner: Runner) -> Row {
+const fn of_search(about: About, runner: Runner) -> Command {
     let mut command = local(about, Group::Generic, search::refuse).run_by(runner);
     command.spec.flags |= NO_MULTI | NO_SCRIPT;
     command
 }
 
 /// Returns a command about the clients of a server, or of all coordinators.
-const fn of_clients(about: About, group: Group, merge: Merge, handler: Handler) -> Row {
+const fn of_clients(about: About, group: Group, merge: Merge, handler: Handler) -> Command {
     row(about, group, Keys::NONE, Route::Coordinators(merge), Lock::None, handler)
 }
 
 /// Returns a command about the whole keyspace.
-const fn whole(about: About, group: Group, route: Route, handler: Handler) -> Row {
+const fn whole(about: About, group: Group, route: Route, handler: Handler) -> Command {
     row(about, group, Keys::NONE, route, Lock::All, handler)
 }
 
 /// Returns a command that briefly locks one shard after another.
-const fn each(about: About, group: Group, route: Route, handler: Handler) -> Row {
+const fn each(about: About, group: Group, route: Route, handler: Handler) -> Command {
     row(about, group, Keys::NONE, route, Lock::Each, handler)
 }
 
 /// Returns a command about the whole keyspace that may take long. `start` runs it in steps, `handler` as a whole.
-const fn walk(about: About, group: Group, route: Route, (start, handler): (Start, Handler)) -> Row {
+const fn walk(
+    about: About,
+    group: Group,
+    route: Route,
+    (start, handler): (Start, Handler),
+) -> Command {
     let command = each(about, group, route, handler);
-    Row { run: Run { walk: Some(start), ..command.run }, ..command }
+    Command { run: Run { walk: Some(start), ..command.run }, ..command }
 }
 
 /// Returns a container of subcommands. Without a subcommand, it runs `handler`.
@@ -192,72 +197,77 @@ const fn container(
     about: About,
     group: Group,
     handler: Handler,
-    subcommands: &'static [Row],
-) -> Row {
-    Row { subcommands, ..local(about, group, handler) }
+    subcommands: &'static [Command],
+) -> Command {
+    Command { subcommands, ..local(about, group, handler) }
 }
 
 /// Returns a command that affects how the next ones of its transaction are planned.
-const fn followed(command: Row, follow: Follow) -> Row {
-    Row { run: Run { follow: Some(follow), ..command.run }, ..command }
+const fn followed(command: Command, follow: Follow) -> Command {
+    Command { run: Run { follow: Some(follow), ..command.run }, ..command }
 }
 
 /// Returns a command that may write more bytes than its arguments have.
-const fn growing(command: Row, growth: Growth) -> Row {
-    Row { run: Run { growth: Some(growth), ..command.run }, ..command }
+const fn growing(command: Command, growth: Growth) -> Command {
+    Command { run: Run { growth: Some(growth), ..command.run }, ..command }
 }
 
 /// Returns a command that runs a script. The script may use keys of the node that are not among the arguments.
-const fn script(name: &'static str, more: u64, since: &'static str, summary: &'static str) -> Row {
+const fn script(
+    name: &'static str,
+    more: u64,
+    since: &'static str,
+    summary: &'static str,
+) -> Command {
     let flags = NO_SCRIPT | SKIP_MONITOR | OPTIONAL_KEYS | SLOW | VALUE | STALE | more;
     let syntax = "script numkeys [key [key ...]] [arg [arg ...]]";
     let about = (name, -3, flags, since, syntax, summary);
     let handler: Handler = |cx, args, reply| scripts::eval(cx, args, reply, &INDEX);
     let command =
         row(about, Group::Scripting, Keys::COUNTED_SECOND, Route::OneSlot, Lock::All, handler);
-    Row { run: Run { runs: Some(Runs::Text), ..command.run }, ..command }
+    Command { run: Run { runs: Some(Runs::Text), ..command.run }, ..command }
 }
 
 /// Returns a command that calls a function.
-const fn function(name: &'static str, more: u64, summary: &'static str) -> Row {
+const fn function(name: &'static str, more: u64, summary: &'static str) -> Command {
     let command = script(name, more, "7.0.0", summary);
     let handler: Handler = |cx, args, reply| functions::fcall(cx, args, reply, &INDEX);
     let syntax = "function numkeys [key [key ...]] [arg [arg ...]]";
     let run = Run { handler, runs: Some(Runs::Function), ..command.run };
-    Row { spec: Spec { syntax, ..command.spec }, run, ..command }
+    Command { spec: Spec { syntax, ..command.spec }, run, ..command }
 }
 
 /// Returns LARDER AS, which is executed like the script in it.
-const fn as_user(summary: &'static str) -> Row {
+const fn as_user(summary: &'static str) -> Command {
     const KEYS: Keys = Keys::new(&[KeyRange::Counted(5)]);
     let command = function("as", ADMIN | MAY_REPLICATE, summary);
     let handler: Handler = |cx, args, reply| users::run_as(cx, args, reply, &INDEX);
     let syntax = "user command script numkeys [key [key ...]] [arg [arg ...]]";
     let spec = Spec { arity: -6, keys: KEYS, since: "7.4.0", syntax, ..command.spec };
-    Row { spec, run: Run { handler, ..command.run }, ..command }
+    Command { spec, run: Run { handler, ..command.run }, ..command }
 }
 
 /// Returns LARDER TRY, which is executed like the script in it.
-const fn on_trial(summary: &'static str) -> Row {
+const fn on_trial(summary: &'static str) -> Command {
     const KEYS: Keys = Keys::new(&[KeyRange::Counted(6)]);
     let command = as_user(summary);
     let handler: Handler = |cx, args, reply| trial::run(cx, args, reply, &INDEX);
     let syntax = "<FIRST | NEXT> user command script numkeys [key [key ...]] [arg [arg ...]]";
     let spec = Spec { name: "try", arity: -7, keys: KEYS, syntax, ..command.spec };
-    Row { spec, run: Run { handler, ..command.run }, action: Action::TryScript, ..command }
+    Command { spec, run: Run { handler, ..command.run }, action: Action::TryScript, ..command }
 }
 
 /// Changes a command to identify its script by digest. `by_text` is the command that takes the text instead.
-const fn named(command: Row, by_text: &'static str) -> Row {
-    Row { run: Run { runs: Some(Runs::Digest(by_text)), ..command.run }, ..command }
+const fn named(command: Command, by_text: &'static str) -> Command {
+    Command { run: Run { runs: Some(Runs::Digest(by_text)), ..command.run }, ..command }
 }
 
 /// Returns a command that manages scripts or functions.
-const fn of_scripts(about: About, route: Route, handler: Handler) -> Row {
+const fn of_scripts(about: About, route: Route, handler: Handler) -> Command {
     row(about, Group::Scripting, Keys::NONE, route, Lock::None, handler)
 }
 
-const fn help(group: Group) -> Row {
+const fn help(group: Group) -> Command {
     local(("help", 2, ANYTIME, "5.0.0", "", "Lists the subcommands."), group, introspect::help)
 }
 
@@ -271,7 +281,7 @@ const SUBCOMMAND_TRIPLES: Keys = Keys::new(&[KeyRange::At { first: 2, last: -1, 
 
 /// Every command, by group.
 #[rustfmt::skip]
-static ROWS: &[Row] = &[
+pub static COMMANDS: &[Command] = &[
     on(&[EXTEND], keyed(("append", 3, UPDATE | IN_PLACE, "2.0.0", "key value", "Appends to a string, creating it if needed."), Group::String, Keys::ONE, strings::append)),
     on(&[MODIFY], keyed(("decr", 2, UPDATE | IN_PLACE, "1.0.0", "key", "Decrements an integer by one; a missing key counts as 0."), Group::String, Keys::ONE, numbers::decr)),
     on(&[MODIFY], keyed(("decrby", 3, UPDATE | IN_PLACE, "1.0.0", "key decrement", "Decrements an integer by a number."), Group::String, Keys::ONE, numbers::decrby)),
@@ -549,7 +559,7 @@ static ROWS: &[Row] = &[
     local(("waitaof", 4, CONNECTION | BLOCKING | TO_SHARDS | AGG_MIN, "7.2.0", "numlocal numreplicas timeout", "Waits until the append-only files of primaries and standbys are synced, and returns how many are."), Group::Generic, replicas::wait).run_by(Runner::Wait),
 
     local(("auth", -2, SESSION | NO_AUTH | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "1.0.0", "[username] password", "Authenticates the connection."), Group::Connection, connection::auth),
-    container(("client", -2, KEEPS_CACHING, "2.4.0", "subcommand", "Shows and controls client connections."), Group::Connection, introspect::help, &[
+    container(("client", -2, KEEPS_CACHING, "2.4.0", "subcommand", "Shows and controls client connections."), Group::Connection, introspect::help, &all_with(KEEPS_CACHING, [
         local(("caching", 3, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "6.0.0", "YES | NO", "Sets whether the keys of the next command are tracked."), Group::Connection, tracking::caching).does(Action::Caching),
         local(("getname", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "2.6.9", "", "Returns the name of the connection."), Group::Connection, clients::getname),
         local(("getredir", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "6.0.0", "", "Returns the id of the client that receives the invalidation messages."), Group::Connection, tracking::getredir),
@@ -568,7 +578,7 @@ static ROWS: &[Row] = &[
         local(("trackinginfo", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "6.2.0", "", "Returns the tracking options of the connection."), Group::Connection, tracking::trackinginfo),
         local(("unblock", -3, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME, "5.0.0", "client-id [TIMEOUT | ERROR]", "Unblocks a client that is blocked on a key."), Group::Connection, clients::unblock),
         local(("unpause", 2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "6.2.0", "", "Ends what CLIENT PAUSE began."), Group::Connection, clients::unpause),
-    ]),
+    ])),
     local(("echo", 2, SESSION | ANYTIME | ANY_NODE, "1.0.0", "message", "Returns its argument."), Group::Connection, connection::echo),
     followed(local(("hello", -1, SESSION | NO_AUTH | BARRIER | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "6.0.0", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses the protocol version; authenticates."), Group::Connection, connection::hello), connection::follow_hello),
     local(("ping", -1, SESSION | SUBSCRIBED | TO_SHARDS | ALL_OK | ANY_NODE, "1.0.0", "[message]", "Returns PONG, or its argument."), Group::Connection, connection::ping).does(Action::Ping).in_outage(Outage::WorksWithoutLeader),
@@ -751,7 +761,7 @@ static ROWS: &[Row] = &[
         local(("shards", 2, ANYTIME | ANY_OUTPUT, "7.0.0", "", "Lists the nodes and their slots."), Group::Cluster, cluster::shards).in_outage(Outage::Works),
         local(("slots", 2, ANYTIME | ANY_OUTPUT, "3.0.0", "", "Lists the ranges of slots and their nodes."), Group::Cluster, cluster::slots).in_outage(Outage::Works),
     ]),
-    container(("larder", -2, ADMIN | OF_LARDER, "7.4.0", "subcommand", "Larder's own commands."), Group::Cluster, introspect::help, &[
+    container(("larder", -2, ADMIN | OF_LARDER, "7.4.0", "subcommand", "Larder's own commands."), Group::Cluster, introspect::help, &all_with(OF_LARDER, [
         local(("alive", 5, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY, "7.4.0", "coordinator heard patience-ms", "Extends the lease of a coordinator, which promises to wait for the replies to its requests until then; returns a clock reading."), Group::Cluster, larder::alive),
         on(&[MODIFY], keyed(("apply", -7, ADMIN | MAY_REPLICATE | VALUE | NO_MULTI | NO_SCRIPT, "7.4.0", "key token time command arg [arg ...]", "Executes a command of an import on this key, as of a time in Unix milliseconds."), Group::Generic, Keys::SUBCOMMAND, intake::apply)).run_by(Runner::Apply),
         on(&[MODIFY], as_user("Runs a script or function of a coordinator's client under the rules of its user.")),
@@ -806,15 +816,10 @@ static ROWS: &[Row] = &[
         local(("upgrade", 2, ADMIN | DANGEROUS | OPERATES | NO_MULTI | NO_SCRIPT, "7.4.0", "", "Raises the feature level of the cluster to that of this release. Earlier releases are then refused."), Group::Cluster, metadata::no_member).run_by(Runner::EditSettings),
         row(("void", -3, ADMIN | NO_MULTI | NO_SCRIPT | SLOW, "7.4.0", "pattern [rules]", "Voids the leases of the keys that a purge could delete, even of missing ones."), Group::Server, Keys::NONE, Route::AllNodes(Merge::AllOk), Lock::None, purge::void),
         local(("voters", 4, ADMIN | OPERATES | NO_SCRIPT, "7.4.0", "<ADD | REMOVE | PROMOTE> coordinator", "Changes the coordinators that decide on the slot table, or their leader. ADD accepts two, separated by a comma, to make five voters."), Group::Cluster, voters::change),
-    ]),
+    ])),
     local(("readonly", 1, SESSION | ANYTIME, "3.0.0", "", "Makes a standby pass the reads of this connection on to its primary."), Group::Cluster, cluster::set_readonly),
     local(("readwrite", 1, SESSION | ANYTIME, "3.0.0", "", "Undoes READONLY."), Group::Cluster, cluster::set_readonly),
 ];
 
-static SUBCOMMANDS: [Command; count_subcommands(ROWS)] = public_subcommands(ROWS);
-
-/// Every command, by group.
-pub static COMMANDS: &[Command] = &public_commands::<{ ROWS.len() }>(ROWS, &SUBCOMMANDS);
-
 /// The index of [`COMMANDS`].
-pub(super) static INDEX: LazyLock<Index> = LazyLock::new(|| Index::new(ROWS, COMMANDS));
+pub(super) static INDEX: LazyLock<Index> = LazyLock::new(|| Index::new(COMMANDS));

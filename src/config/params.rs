@@ -85,7 +85,6 @@ impl Setting {
     }
 }
 
-// The deprecated `Id` has the indexes of the first rows, so new ones go behind `TrackingTableMaxKeys`.
 table! {
     Maxmemory: with(&[OfMachine], common(row("Memory", ("maxmemory", "SIZE"), (Kind::Size { min: 0, max: u64::MAX }, "0"), (Scope::Node, Access::RunTime),
         "Memory for keys and values: 256mb, 4gb; 0 is no limit\nDefault: 25 % of the machine's memory. In a container with a limit, 60 % of the limit, or 30 % with a standby. For `larder node`, only the memory available at start counts; with `up`, each node has 256mb. Entries, the index and large values count. Buffers of clients come on top, see --maxmemory-clients."))),

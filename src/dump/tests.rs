@@ -11,9 +11,9 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 /// Returns a value as text; unordered elements are sorted.
-fn shown(decoded: &Decoded) -> String {
+fn shown(decoded: &OwnedValue) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let mut elements: Vec<String> = match decoded.value() {
+    let mut elements: Vec<String> = match plain(decoded) {
         Value::Str(bytes) => return text(&bytes),
         Value::Collection(Collection::List(list)) => {
             return list.iter(0..list.len()).map(text).collect::<Vec<_>>().join(" ");
@@ -39,8 +39,24 @@ fn shown(decoded: &Decoded) -> String {
     elements.join(" ")
 }
 
-fn decoded(payload: &[u8]) -> Result<Decoded, Unreadable> {
-    decode(payload, Limits::default())
+fn decoded(payload: &[u8]) -> Result<OwnedValue, Unreadable> {
+    Ok(decode_or_explain(payload, Limits::default())?)
+}
+
+fn encode(value: Value<'_>) -> Vec<u8> {
+    encode_as(value.into(), StreamFormat::Old).0
+}
+
+fn owned(collection: Object) -> OwnedValue {
+    OwnedValue::Object(AnyObject::Collection(collection))
+}
+
+fn plain(value: &OwnedValue) -> Value<'_> {
+    match value {
+        OwnedValue::Str(string) => Value::Str(string.into()),
+        OwnedValue::Object(AnyObject::Collection(object)) => Value::Collection(object.as_ref()),
+        OwnedValue::Object(AnyObject::Extension(_)) => panic!("neither a string nor a collection"),
+    }
 }
 
 /// Written by redis-server 7.0.15; those of version 6 are in older formats, which 7.0.15 can read.
@@ -148,7 +164,7 @@ fn large_sorted_sets_keep_negative_zeros() {
     for member in 0..=most {
         zset.update(member.to_string().as_bytes(), limits, |_| Some(-0.0));
     }
-    let back = decoded(&encode(Decoded::Object(Object::Zset(zset)).value())).unwrap();
+    let back = decoded(&encode(plain(&owned(Object::Zset(zset))))).unwrap();
     let Value::Collection(Collection::Zset(back)) = back.value() else { panic!("no sorted set") };
     assert_eq!(back.len(), most + 1);
     assert!(back.iter(0..back.len()).all(|(_, score)| score.is_sign_negative()));
@@ -180,7 +196,7 @@ fn elements() -> impl Strategy<Value = BTreeMap<Vec<u8>, i64>> {
 }
 
 /// Returns a value of each type with these elements.
-fn values(elements: &BTreeMap<Vec<u8>, i64>) -> Vec<Decoded> {
+fn values(elements: &BTreeMap<Vec<u8>, i64>) -> Vec<OwnedValue> {
     let limits = Limits::default();
     let (mut list, mut set) = (List::new(), Set::new());
     let (mut hash, mut expiring, mut zset) = (Hash::new(), Hash::new(), Zset::new());
@@ -197,10 +213,10 @@ fn values(elements: &BTreeMap<Vec<u8>, i64>) -> Vec<Decoded> {
     let string = elements.keys().next().cloned().unwrap_or_default();
     let collections =
         [Object::List(list), Object::Set(set), Object::Hash(hash), Object::Hash(expiring)];
-    let mut values: Vec<Decoded> = collections.into_iter().map(Decoded::Object).collect();
-    values.push(Decoded::Str(string.into()));
+    let mut values: Vec<OwnedValue> = collections.into_iter().map(owned).collect();
+    values.push(OwnedValue::Str(string.into()));
     if !zset.as_ref().is_empty() {
-        values.push(Decoded::Object(Object::Zset(zset)));
+        values.push(owned(Object::Zset(zset)));
     }
     values
 }
@@ -211,7 +227,7 @@ proptest! {
     #[test]
     fn what_is_written_reads_back(elements in elements()) {
         for value in values(&elements) {
-            let back = decoded(&encode(value.value())).expect("a valid payload");
+            let back = decoded(&encode(plain(&value))).expect("a valid payload");
             prop_assert_eq!(shown(&back), shown(&value));
         }
     }

@@ -10,7 +10,6 @@ mod sealing;
 mod stopping;
 mod surplus;
 
-use super::compat::parking::Parking;
 use super::disk::DataDir;
 use super::duplicate::Duplicate;
 use super::enrolment::Enrolment;
@@ -18,6 +17,7 @@ use super::member_file::MemberFile;
 use super::metadata::replica::{Replica, Taken};
 use super::network::Network;
 use super::network::connections::{Connections, Event};
+use super::parking::Parking;
 use super::service::{
     LeaseTimeout, notify_clients, profile, publish_service, publish_versions, warn_of_default,
 };

@@ -111,7 +111,6 @@ pub trait Service: 'static {
     ) -> Result<(), Error>;
 
     /// Asks the other members whether their keys would fit under a CONFIG SET. Returns `None` once the request may run.
-    #[doc(hidden)]
     fn check_settings(&self, _call: &mut Call<'_>, _args: Args<'_>) -> Option<Outcome> {
         None
     }

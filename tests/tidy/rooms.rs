@@ -1,6 +1,5 @@
 //! Checks the order of the modules, using the `use` lines and paths in `src`: no module depends on one above it, and
-//! there are no circular dependencies. Also checks what they make public. Tests and test-only code are
-//! ignored.
+//! there are no circular dependencies. Tests and test-only code are ignored.
 
 use super::syntax::{Kind, Source};
 use super::{report, root, sources};
@@ -128,7 +127,7 @@ fn product() -> BTreeMap<Name, Source> {
 /// Returns those that have a place in the order, with the paths that they refer to.
 fn modules() -> BTreeMap<Name, Module> {
     let mut all = product();
-    all.retain(|name, _| !["lib", "main", "deprecated"].contains(&&*name[0]));
+    all.retain(|name, _| !["lib", "main"].contains(&&*name[0]));
     let names: BTreeSet<Name> = all.keys().cloned().collect();
     let module = |(name, source): (Name, Source)| {
         let mention = |(path, kind): &(Name, Kind)| {
@@ -262,10 +261,8 @@ fn upward(graph: &Graph, order: &[&str]) -> Vec<String> {
 
 #[test]
 fn modules_depend_on_what_is_below_them() {
-    let mut all = dependencies();
+    let all = dependencies();
     let mut complaints = upward(&graph(&all, |name| name.first().cloned()), ROOMS);
-    // A replaced type and its successor convert into each other.
-    all.retain(|(from, _)| !from.contains(&"compat".to_owned()));
     complaints.extend(upward(&siblings(&all, &["coordinator".to_owned()]), &LAYERS));
     // Within a module, `coordinator` stands for `coordinator.rs`, and `coordinator::plan` for `coordinator/plan.rs` with
     // everything below it.
@@ -286,15 +283,6 @@ fn modules_depend_on_what_is_below_them() {
 }
 
 #[test]
-fn nothing_imports_deprecated() {
-    let imports = |module: &Module| {
-        module.mentions.iter().any(|it| it.path.first().is_some_and(|it| it == "deprecated"))
-    };
-    let found = modules().into_iter().filter(|(_, module)| imports(module));
-    report(&found.map(|(name, _)| name.join("::")).collect::<Vec<_>>());
-}
-
-#[test]
 fn lib_rs_lists_the_modules_in_their_order() {
     let text = std::fs::read_to_string(root().join("src/lib.rs")).unwrap();
     let start = text.find("# Modules, from top to bottom").expect("lib.rs lists the modules");
@@ -306,16 +294,4 @@ fn lib_rs_lists_the_modules_in_their_order() {
         listed.extend(names.map(str::to_owned));
     }
     assert_eq!(listed, ROOMS, "src/lib.rs lists the modules in the order of ROOMS");
-}
-
-/// A public item can never be removed or changed, so there are no new ones. `public.txt` has those of the releases.
-#[test]
-fn nothing_new_is_public() {
-    let known: BTreeSet<&str> = include_str!("public.txt").split_whitespace().collect();
-    let mut complaints = Vec::new();
-    for (module, source) in product() {
-        let new = source.public.iter().filter(|name| !known.contains(name.as_str()));
-        complaints.extend(new.map(|name| format!("{}: make {name} pub(crate)", module.join("::"))));
-    }
-    report(&complaints);
 }

@@ -1,4 +1,4 @@
-//! What the product code of a source file refers to, and what it makes public. Test-only code is left out.
+//! What the product code of a source file refers to. Test-only code is left out.
 
 use proc_macro2::{TokenStream, TokenTree};
 use std::collections::BTreeSet;
@@ -23,8 +23,6 @@ pub struct Source {
     /// Names outside of `use` lines.
     pub words: BTreeSet<String>,
     pub test_modules: Vec<String>,
-    /// Items, fields, variants and methods, as `name` or `Type::name`.
-    pub public: BTreeSet<String>,
 }
 
 impl Source {
@@ -57,32 +55,20 @@ impl Source {
             self.paths.push((path, Kind::Inline));
         }
     }
-
-    fn add_public(&mut self, visibility: &Visibility, owner: Option<&Ident>, name: &Ident) -> bool {
-        let (is_public, owner) =
-            (matches!(visibility, Visibility::Public(_)), owner.map(|it| format!("{it}::")));
-        self.public.extend(is_public.then(|| format!("{}{name}", owner.unwrap_or_default())));
-        is_public
-    }
-}
-
-fn has(attributes: &[Attribute], name: &str, starts: &[&str]) -> bool {
-    let lists = attributes.iter().filter_map(|it| it.meta.require_list().ok());
-    let mut texts =
-        lists.filter(|it| it.path.is_ident(name)).map(|it| it.tokens.to_string().replace(' ', ""));
-    texts.any(|text| starts.iter().any(|start| text.starts_with(start)))
 }
 
 fn is_for_tests(attributes: &[Attribute]) -> bool {
-    has(attributes, "cfg", &["test", "any(test,"])
+    let lists = attributes.iter().filter_map(|it| it.meta.require_list().ok());
+    let mut texts =
+        lists.filter(|it| it.path.is_ident("cfg")).map(|it| it.tokens.to_string().replace(' ', ""));
+    texts.any(|text| text.starts_with("test") || text.starts_with("any(test,"))
 }
 
-/// Defines methods that leave out test-only nodes, and do something with the others before they are visited.
+/// Defines methods that leave out test-only nodes.
 macro_rules! visit_product {
-    ($($method:ident($node:ident: $type:ident) $(|$source:ident| $body:expr)?;)*) => {$(
+    ($($method:ident($node:ident: $type:ident);)*) => {$(
         fn $method(&mut self, $node: &syn::$type) {
             if !is_for_tests(&$node.attrs) {
-                $(let $source = &mut *self; $body;)?
                 visit::$method(self, $node);
             }
         }
@@ -91,36 +77,14 @@ macro_rules! visit_product {
 
 impl Visit<'_> for Source {
     visit_product! {
-        visit_item_fn(it: ItemFn) |all| all.add_public(&it.vis, None, &it.sig.ident);
-        visit_item_const(it: ItemConst) |all| all.add_public(&it.vis, None, &it.ident);
-        visit_item_static(it: ItemStatic) |all| all.add_public(&it.vis, None, &it.ident);
-        visit_item_type(it: ItemType) |all| all.add_public(&it.vis, None, &it.ident);
-        visit_item_struct(it: ItemStruct) |all| if all.add_public(&it.vis, None, &it.ident) {
-            for field in &it.fields {
-                field.ident.iter().for_each(|name| _ = all.add_public(&field.vis, Some(&it.ident), name));
-            }
-        };
-        visit_item_enum(it: ItemEnum) |all| if all.add_public(&it.vis, None, &it.ident) {
-            it.variants.iter().for_each(|one| _ = all.add_public(&it.vis, Some(&it.ident), &one.ident));
-        };
-        visit_item_trait(it: ItemTrait) |all| if all.add_public(&it.vis, None, &it.ident) {
-            for item in &it.items {
-                // A method of a trait cannot be private.
-                if let syn::TraitItem::Fn(method) = item && !has(&method.attrs, "doc", &["hidden"]) {
-                    all.add_public(&it.vis, Some(&it.ident), &method.sig.ident);
-                }
-            }
-        };
-        visit_item_impl(it: ItemImpl) |all| if let syn::Type::Path(owner) = &*it.self_ty {
-            let owner = owner.path.segments.last().map(|last| &last.ident);
-            for item in &it.items {
-                match item {
-                    syn::ImplItem::Fn(one) if !is_for_tests(&one.attrs) => all.add_public(&one.vis, owner, &one.sig.ident),
-                    syn::ImplItem::Const(one) => all.add_public(&one.vis, owner, &one.ident),
-                    _ => false,
-                };
-            }
-        };
+        visit_item_fn(it: ItemFn);
+        visit_item_const(it: ItemConst);
+        visit_item_static(it: ItemStatic);
+        visit_item_type(it: ItemType);
+        visit_item_struct(it: ItemStruct);
+        visit_item_enum(it: ItemEnum);
+        visit_item_trait(it: ItemTrait);
+        visit_item_impl(it: ItemImpl);
         visit_item_macro(it: ItemMacro);
         visit_impl_item_fn(it: ImplItemFn);
         visit_field(it: Field);
@@ -194,5 +158,4 @@ fn sources_are_understood() {
     assert_eq!(source.test_modules, ["tests"]);
     let paths: Vec<_> = source.paths.iter().map(|(path, _)| path.join("::")).collect();
     assert_eq!(paths, ["crate::a::b::C", "crate::a::d", "crate::a::self", "crate::h::i", "k::l"]);
-    assert_eq!(Vec::from_iter(source.public), ["S", "S::f", "S::m"]);
 }

@@ -6,21 +6,9 @@ use super::super::table::{ClusterId, ClusterTable, Epoch};
 ///
 /// [`super::GroupAuthority`] replaces the file by a group of processes with a replicated log. Then only the leader of
 /// the group has an [`super::Authority`].
-#[allow(
-    deprecated,
-    private_interfaces,
-    reason = "other crates implement the deprecated methods, and Larder the hidden ones"
-)]
 pub trait TableAuthority {
     /// Returns the current table.
-    #[doc(hidden)]
-    fn cluster_table(&self) -> &ClusterTable {
-        self.table().as_private()
-    }
-
-    /// Returns a view of the current table.
-    #[deprecated(note = "it has no use outside of Larder")]
-    fn table(&self) -> &crate::cluster::Table;
+    fn cluster_table(&self) -> &ClusterTable;
 
     /// Returns the epoch of the next table. No table that was ever proposed elsewhere has this epoch.
     fn next_epoch(&self) -> Epoch;
@@ -32,17 +20,7 @@ pub trait TableAuthority {
     ///
     /// # Errors
     /// Another table is in force, or a decision is pending.
-    #[doc(hidden)]
-    fn submit(&mut self, expected: Epoch, next: ClusterTable) -> Result<(), Conflict> {
-        self.propose(expected, next.to_public())
-    }
-
-    /// Proposes a table that is given as a view.
-    ///
-    /// # Errors
-    /// Another table is in force, or a decision is pending.
-    #[deprecated(note = "it has no use outside of Larder")]
-    fn propose(&mut self, expected: Epoch, next: crate::cluster::Table) -> Result<(), Conflict>;
+    fn submit(&mut self, expected: Epoch, next: ClusterTable) -> Result<(), Conflict>;
 
     /// Starts to verify that nobody else can have decided on a table so far. Returns the number of this confirmation.
     /// [`Self::watch`] returns it on success.
@@ -136,10 +114,7 @@ impl FileAuthority {
     }
 }
 
-#[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for FileAuthority {
-    crate::cluster::compat::table::authority_views!();
-
     fn cluster_table(&self) -> &ClusterTable {
         &self.table
     }

@@ -86,10 +86,7 @@ impl GroupAuthority {
     }
 }
 
-#[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for GroupAuthority {
-    crate::cluster::compat::table::authority_views!();
-
     fn cluster_table(&self) -> &ClusterTable {
         &self.table
     }
@@ -165,10 +162,7 @@ impl Decider {
     }
 }
 
-#[allow(private_interfaces, reason = "see the trait")]
 impl TableAuthority for Decider {
-    crate::cluster::compat::table::authority_views!();
-
     fn cluster_table(&self) -> &ClusterTable {
         self.inner().cluster_table()
     }

@@ -1,5 +1,5 @@
 //! A node's final snapshot below feature level 2: saved when its slots are parked, loaded if they still are after a restart, and retired when
-//! they no longer are. `cluster/compat/parked.rs` has the rule.
+//! they no longer are. `cluster/parked.rs` has the rule.
 
 use crate::cluster::stop::Readiness;
 use crate::cluster::{Claim, ClusterHandle, ClusterTable, SlotSet};
