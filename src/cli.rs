@@ -230,6 +230,6 @@ fn stats_view(matches: &ArgMatches) -> Result<(Option<String>, stats::Selection)
     Ok((addr, stats::Selection { by, watch, count, json: matches.get_flag("json") }))
 }
 
-fn login_options(matches: &ArgMatches) -> Result<client::ClientOptions> {
+fn login_options(matches: &ArgMatches) -> Result<client::Options> {
     target::options(target::given_addr(matches), matches)
 }

@@ -30,7 +30,7 @@ use execute::{execute, is_word, style};
 use format::Style;
 pub(crate) use outcome::exit_code;
 
-pub(crate) use options::{ClientOptions, DEFAULT_ADDR};
+pub(crate) use options::{DEFAULT_ADDR, Options};
 
 /// Separates the address from the command. ADDR is optional; if it is missing, clap stores the first word of the
 /// command there (`larder client get k`). `given` is whether that argument was present.
@@ -57,11 +57,11 @@ pub(crate) fn is_command(word: &str) -> bool {
 /// # Errors
 ///
 /// The server cannot be reached or refuses the login.
-pub(crate) fn start(options: &ClientOptions) -> Result<ExitCode> {
+pub(crate) fn start(options: &Options) -> Result<ExitCode> {
     exit_code(run_mode(options))
 }
 
-fn run_mode(options: &ClientOptions) -> Result<bool> {
+fn run_mode(options: &Options) -> Result<bool> {
     if !options.command.is_empty() {
         one_shot(options)
     } else if io::stdin().is_terminal() {
@@ -71,7 +71,7 @@ fn run_mode(options: &ClientOptions) -> Result<bool> {
     }
 }
 
-fn one_shot(options: &ClientOptions) -> Result<bool> {
+fn one_shot(options: &Options) -> Result<bool> {
     let (args, mut out) = (&options.command, io::stdout().lock());
     if is_word(args, b"help") {
         let words: Vec<_> = args[1..].iter().map(|arg| String::from_utf8_lossy(arg)).collect();
@@ -82,7 +82,7 @@ fn one_shot(options: &ClientOptions) -> Result<bool> {
 }
 
 /// Runs commands from standard input, one per line. Replies are printed raw.
-fn script(options: &ClientOptions) -> Result<bool> {
+fn script(options: &Options) -> Result<bool> {
     let mut connection = Connection::open(options)?;
     let mut out = io::stdout().lock();
     let mut all_good = true;

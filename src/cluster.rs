@@ -1,6 +1,6 @@
 //! Hash slots, and which node owns each of them.
 //!
-//! Coordinators with a fixed list of nodes derive the same fixed [`SlotTable`] from it. A cluster has a `ClusterTable` that
+//! Coordinators with a fixed list of nodes derive the same fixed [`SlotTable`] from it. A cluster has a `Table` that
 //! changes, and leases. State machines without I/O or a clock make its decisions: messages and times go in, messages
 //! and actions come out.
 //!
@@ -222,9 +222,9 @@ pub use status::roster::Roster;
 pub(crate) use status::service::JoinFailure;
 pub use status::service::{Change, Monitor, Service, Situation, Unreachable};
 pub(crate) use status::warnings::{HeldStop, Profile, Warning};
-pub(crate) use status::{ClusterView, Description, MERGE_ADVICE, Machine};
+pub(crate) use status::{MERGE_ADVICE, Machine, Overview, View};
 pub use status::{MemberState, MemberStatus, Status};
-pub(crate) use table::ClusterTable;
+pub(crate) use table::Table;
 pub(crate) use table::annex::Annex;
 pub(crate) use table::placement::quotas;
 pub(crate) use table::runs::SlotRuns;

@@ -51,7 +51,7 @@ pub use key::ClusterKey;
 pub use node::LINKS_MS;
 pub use settings::{Kind, Settings};
 
-use crate::cluster::{ClusterHandle, ClusterTable, Identity, NodeId, Order};
+use crate::cluster::{ClusterHandle, Identity, NodeId, Order, Table};
 use crate::server::Server;
 use crate::state::NodeHandle;
 use anyhow::{Context, Result, anyhow};
@@ -100,10 +100,10 @@ impl Member {
     ///
     /// # Errors
     /// The table cannot be read.
-    fn table(&self) -> Result<ClusterTable> {
+    fn table(&self) -> Result<Table> {
         match &self.settings.data {
             Some(data) => Ok(data.read_table()?.unwrap_or_default()),
-            None => Ok(ClusterTable::default()),
+            None => Ok(Table::default()),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The HTTP server of `--metrics`: the live page, metrics for Prometheus, the same report as JSON, a health check, and a
 //! dashboard for Grafana. It has its own thread, so that a scrape takes no time from workers.
 //!
-//! Each response contains a fresh `Statistics`. A node generates its own. A coordinator sends itself `LARDER STATS JSON`,
+//! Each response contains a fresh `Report`. A node generates its own. A coordinator sends itself `LARDER STATS JSON`,
 //! over an internal connection, to get the same answer as its clients. Neither server counts these requests; the nodes
 //! of a coordinator do, as it queries them with a command.
 
@@ -16,13 +16,13 @@ mod problems;
 mod scrape;
 mod slow;
 
-use crate::cluster::{Description, Status, Warning};
+use crate::cluster::{Overview, Status, Warning};
 use crate::config::Setting;
 use crate::coordinator::Settings;
 use crate::inspect::replication::{Pairing, is_standby};
 use crate::net::Stream;
 use crate::net::tls::TlsStream;
-use crate::report::{Form, NodeReport, Statistics};
+use crate::report::{Form, NodeReport, Report};
 use crate::resp::ArgsBuf;
 use crate::server::descriptors::Purpose;
 use crate::server::{
@@ -436,9 +436,9 @@ impl Source {
             live.symptoms.note_doctor(reply.ok());
         }
         let handle = self.server.cluster_handle();
-        let cluster = handle.map(|cluster| Description::of(cluster));
+        let cluster = handle.map(|cluster| Overview::of(cluster));
         let findings = self.findings(&report.nodes);
-        let view = handle.map(|cluster| cluster.cluster_view());
+        let view = handle.map(|cluster| cluster.view());
         let table = view.as_ref().map(|view| &view.table);
         Ok(Sample {
             problems: problems::list(findings, &report, cluster.as_ref(), table, &live.symptoms),
@@ -471,14 +471,14 @@ impl Source {
     /// to a node that is up, or cannot write its directory.
     fn flaws(&self) -> Vec<String> {
         let Some(cluster) = self.server.cluster_handle() else { return Vec::new() };
-        let (service, view) = (cluster.service_report(), cluster.cluster_view());
+        let (service, view) = (cluster.service_report(), cluster.view());
         let problem = (service.serving && !service.problem.is_empty()).then_some(service.problem);
         problem.into_iter().chain(view.status.iter().flat_map(Status::flaws)).collect()
     }
 
     /// Returns the report of a node, or of a coordinator's whole cluster. For the latter, `sections` selects parts of
     /// it; an empty list selects all.
-    async fn report(&self, sections: &[&str]) -> Result<Statistics> {
+    async fn report(&self, sections: &[&str]) -> Result<Report> {
         if self.server.role == Role::Node {
             return self.node_report(&self.server).await;
         }
@@ -490,13 +490,13 @@ impl Source {
     }
 
     /// Returns the report of a node. It is made on another thread, as it waits for locked keys.
-    async fn node_report(&self, node: &Arc<Server>) -> Result<Statistics> {
+    async fn node_report(&self, node: &Arc<Server>) -> Result<Report> {
         let node = node.clone();
         let report = async {
             let permit = self.node_reports.clone().acquire_owned().await?;
             let report = spawn_blocking(move || {
                 let _permit = permit;
-                Statistics::of(&node, &Form::JSON)
+                Report::of(&node, &Form::JSON)
             });
             anyhow::Ok(report.await?)
         };

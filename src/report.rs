@@ -1,6 +1,6 @@
 //! The statistics of a server or cluster, as used by `LARDER STATS`, the metrics and `larder stats`.
 //!
-//! A node builds its `Statistics`; a coordinator requests those of its nodes, as JSON, and merges them into its
+//! A node builds its `Report`; a coordinator requests those of its nodes, as JSON, and merges them into its
 //! own. So the data is in a form that can be added exactly: histograms, not percentiles.
 
 mod compression;
@@ -61,7 +61,7 @@ pub(crate) const KEYS_MAX: usize = 16;
 /// The statistics of a server or cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
-pub(crate) struct Statistics {
+pub(crate) struct Report {
     /// The server that replies.
     pub(crate) server: ReportingServer,
     /// The state of a cluster member; `None` for other servers.

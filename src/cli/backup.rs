@@ -2,7 +2,7 @@
 
 use super::help::flag;
 use super::{target, time};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::config::{Misuse, port_of};
 use crate::tools::import::restore::{self, Request};
 use anyhow::{Context, Result, bail};
@@ -63,7 +63,7 @@ pub(super) fn restore_command() -> Command {
         ])
 }
 
-fn options(addr: Option<String>, matches: &ArgMatches) -> Result<ClientOptions> {
+fn options(addr: Option<String>, matches: &ArgMatches) -> Result<Options> {
     if target::server(addr.clone(), matches)?.db.is_some_and(|db| db > 0) {
         bail!(Misuse("a backup has all databases: leave the number out of the URL".to_owned()));
     }

@@ -3,7 +3,7 @@
 use super::help::{self, flag};
 use super::redis_url::RedisUrl;
 use super::target;
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::config::{Misuse, read_secret};
 use crate::tools::import::{self, Rules, Source};
 use anyhow::{Result, bail};
@@ -55,7 +55,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode> {
     import::run(&source(matches, &target)?, &target, rules)
 }
 
-fn source(matches: &ArgMatches, target: &ClientOptions) -> Result<Source> {
+fn source(matches: &ArgMatches, target: &Options) -> Result<Source> {
     let path = matches.get_one::<PathBuf>("source").cloned().unwrap_or_default();
     let (follows, scans) = (matches.get_flag("follow"), matches.get_flag("scan"));
     let Some(url) = path.to_str().filter(|text| text.contains("://")) else {
@@ -80,7 +80,7 @@ fn source(matches: &ArgMatches, target: &ClientOptions) -> Result<Source> {
     }
     let tls = super::tls::of_source(&url, matches)?;
     let password = file.map(|path| read_secret(path)).transpose()?.or(url.password);
-    let server = ClientOptions { addr: url.addr, tls, user: url.user, password, ..target.clone() };
+    let server = Options { addr: url.addr, tls, user: url.user, password, ..target.clone() };
     Ok(match (follows, scans) {
         (true, _) => Source::Follow(server),
         (_, true) => Source::Scan(server),

@@ -2,7 +2,7 @@
 
 use super::options::{is_given, text};
 use super::redis_url::RedisUrl;
-use crate::client::{self, ClientOptions};
+use crate::client::{self, Options};
 use crate::config::{DEFAULT_HOST, DEFAULT_PORT, Misuse, join_address, read_secret};
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
@@ -13,23 +13,23 @@ use std::time::Duration;
 pub(super) use super::variables::{HOST, PORT};
 
 /// Returns the options of `stats` or a command of `cluster`. `addr` is the ADDR on the command line.
-pub(super) fn options(addr: Option<String>, matches: &ArgMatches) -> Result<ClientOptions> {
+pub(super) fn options(addr: Option<String>, matches: &ArgMatches) -> Result<Options> {
     login(server(addr, matches)?, matches)
 }
 
 /// Returns the options of a command that has `--db`.
-pub(super) fn database_options(matches: &ArgMatches) -> Result<ClientOptions> {
+pub(super) fn database_options(matches: &ArgMatches) -> Result<Options> {
     let url = server(given_addr(matches), matches)?;
-    Ok(ClientOptions { db: choose(matches, "db", url.db).unwrap_or(0), ..login(url, matches)? })
+    Ok(Options { db: choose(matches, "db", url.db).unwrap_or(0), ..login(url, matches)? })
 }
 
 /// Returns the options of `client`.
-pub(super) fn client_options(matches: &ArgMatches) -> Result<ClientOptions> {
+pub(super) fn client_options(matches: &ArgMatches) -> Result<Options> {
     let mut addr = given_addr(matches);
     let name = addr.take_if(|_| begins_with_command(matches)).map(String::into_bytes);
     let words = matches.get_many::<OsString>("command").unwrap_or_default();
     let url = server(addr, matches)?;
-    Ok(ClientOptions {
+    Ok(Options {
         command: name.into_iter().chain(words.map(|word| word.as_bytes().to_vec())).collect(),
         db: choose(matches, "db", url.db).unwrap_or(0),
         resp3: choose(matches, "resp3", url.resp3).unwrap_or(false),
@@ -84,7 +84,7 @@ pub(super) fn server(addr: Option<String>, matches: &ArgMatches) -> Result<Redis
     Ok(RedisUrl { addr, ..RedisUrl::default() })
 }
 
-fn login(url: RedisUrl, matches: &ArgMatches) -> Result<ClientOptions> {
+fn login(url: RedisUrl, matches: &ArgMatches) -> Result<Options> {
     let tls = super::tls::of_server(&url, matches)?;
     let password = match matches.get_one::<String>("password-file") {
         Some(path) if is_given(matches, "password-file") || url.password.is_none() => {
@@ -92,7 +92,7 @@ fn login(url: RedisUrl, matches: &ArgMatches) -> Result<ClientOptions> {
         }
         _ => choose(matches, "password", url.password),
     };
-    Ok(ClientOptions {
+    Ok(Options {
         addr: url.addr,
         tls,
         command: Vec::new(),

@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow, bail};
 use bytes::BytesMut;
 use redis_protocol::resp2::{encode, types::BytesFrame};
 
-use super::ClientOptions;
+use super::Options;
 use super::outcome::remark;
 use super::reply::{self, Received, Reply};
 use super::socket::{self, reason};
@@ -31,7 +31,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects and logs in.
-    pub(crate) fn open(options: &ClientOptions) -> Result<Connection> {
+    pub(crate) fn open(options: &Options) -> Result<Connection> {
         // Other errors would show the address, and a URL may contain a password.
         if options.addr.contains("://") {
             let text =

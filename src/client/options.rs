@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The options from the command line.
 #[derive(Clone)]
-pub(crate) struct ClientOptions {
+pub(crate) struct Options {
     /// `HOST:PORT`, or the path of a Unix socket.
     pub(crate) addr: String,
     /// How to encrypt the connection, if at all.

@@ -11,10 +11,10 @@ use rustyline::{CompletionType, Config, Editor};
 use super::complete::EditorHelper;
 use super::connection::Connection;
 use super::execute::{execute, is_word, style};
-use super::{ClientOptions, help, paint, quote};
+use super::{Options, help, paint, quote};
 
 /// Reads and runs commands until the user leaves.
-pub(super) fn run(options: &ClientOptions) -> Result<bool> {
+pub(super) fn run(options: &Options) -> Result<bool> {
     let mut connection = Connection::open(options)?;
     let mut editor = editor(paint::may_colour())?;
     let history = history_path();

@@ -1,7 +1,7 @@
 //! The state of a connection (login, database, protocol, transaction), so that the prompt can show it and a new
 //! connection can restore it.
 
-use super::ClientOptions;
+use super::Options;
 use super::reply::Reply;
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ enum Muted {
 }
 
 impl State {
-    pub(crate) fn new(options: &ClientOptions) -> State {
+    pub(crate) fn new(options: &Options) -> State {
         let user = options.user.as_ref().map(|user| user.as_bytes().to_vec());
         State {
             login: options.password.as_ref().map(|word| (user, word.as_bytes().to_vec())),

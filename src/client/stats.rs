@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::ClientOptions;
+use super::Options;
 use super::connection::Connection;
 use super::paint::{self, Terminal};
 use super::standbys;
@@ -68,7 +68,7 @@ impl By {
 /// # Errors
 ///
 /// The server cannot be reached, refuses the login or returns no statistics.
-pub(crate) fn display(options: &ClientOptions, view: &Selection) -> Result<ExitCode> {
+pub(crate) fn display(options: &Options, view: &Selection) -> Result<ExitCode> {
     let done = Connection::open(options).and_then(|connection| match view.watch {
         Some(interval) => watch::run(connection, view, interval),
         None => once(connection, view).map(|()| true),

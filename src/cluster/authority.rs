@@ -41,7 +41,7 @@ use super::rules::{
     FORGET_MS, PEERS_MAX, REST_MS, RETRY_MAX_MS, RETRY_MIN_MS, RETURN_MS, Rules, SILENT_MS,
     STEP_MS, TICK_MS,
 };
-use super::table::{ClusterId, ClusterTable, Epoch, Member, NodeId};
+use super::table::{ClusterId, Epoch, Member, NodeId, Table};
 use crate::config::Recovery;
 use crate::slot::SlotSet;
 use moves::Moves;
@@ -129,9 +129,7 @@ impl<T: TableAuthority> Authority<T> {
     pub fn of_new_cluster(decider: T, step_slots: u16, now_ms: u64) -> Self {
         let mut authority = Self::new(decider, step_slots, now_ms);
         (authority.begin_ms, authority.lease_from_ms) = (0, 0);
-        if authority.decider.cluster_table().is_parked()
-            || authority.decider.cluster_table().has_tenures()
-        {
+        if authority.decider.table().is_parked() || authority.decider.table().has_tenures() {
             authority.peers.values_mut().for_each(|peer| peer.lease_end_ms = 0);
         }
         authority
@@ -164,11 +162,11 @@ impl<T: TableAuthority> Authority<T> {
             peer.heard_ms = now_ms;
             (member.id, peer)
         };
-        let standbys = decider.cluster_table().streams().map(|(_, stream)| &stream.standby);
-        let peers = decider.cluster_table().members.values().chain(standbys).map(peer).collect();
-        let moves = Moves::begun(decider.cluster_table());
+        let standbys = decider.table().streams().map(|(_, stream)| &stream.standby);
+        let peers = decider.table().members.values().chain(standbys).map(peer).collect();
+        let moves = Moves::begun(decider.table());
         let mut authority = Authority {
-            first: decider.cluster_table().epoch,
+            first: decider.table().epoch,
             decider,
             rules,
             step_slots,
@@ -218,7 +216,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns the cluster for which it decides. `None` before the first table, and in clusters that an
     /// earlier release has founded.
     pub fn cluster(&self) -> Option<ClusterId> {
-        self.decider.cluster_table().cluster
+        self.decider.table().cluster
     }
 
     /// Returns all known members.
@@ -244,7 +242,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns whether it has a table that is the cluster's, or was until it refused to go on. If it has granted leases
     /// by this table, its file was up to date, so the unknown table is that of another authority.
     pub fn has_valid_table(&self) -> bool {
-        let (table, from_ms) = (self.decider.cluster_table(), self.lease_from_ms);
+        let (table, from_ms) = (self.decider.table(), self.lease_from_ms);
         // Leases of earlier processes have ended by then.
         let has_granted = |member: &Member| {
             self.peers.get(&member.id).is_some_and(|peer| peer.lease_end_ms > from_ms)
@@ -260,7 +258,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Stops granting and deciding, because another authority has been active for longer.
     pub fn step_down(&mut self, other: NodeId) {
-        self.refused.get_or_insert((other, self.decider.cluster_table().epoch));
+        self.refused.get_or_insert((other, self.decider.table().epoch));
     }
 
     /// Must be called at [`Authority::next_tick_ms`], or more often.
@@ -270,7 +268,7 @@ impl<T: TableAuthority> Authority<T> {
             self.has_begun = true;
             self.news_to(|_| true);
         }
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let is_old = |peer: &Peer| now_ms.saturating_sub(peer.quiet_from_ms) >= FORGET_MS;
         let is_named = |id| table.number(id).is_some() || table.stream_to(id).is_some();
         self.peers.retain(|&id, peer| !is_old(peer) || is_named(id));
@@ -299,7 +297,7 @@ impl<T: TableAuthority> Authority<T> {
     pub fn id_holder(&mut self, now_ms: u64, heartbeat: &Heartbeat) -> Option<String> {
         self.catch_up(now_ms);
         let peer = self.peers.get(&heartbeat.id)?;
-        let member = self.decider.cluster_table().member(heartbeat.id);
+        let member = self.decider.table().member(heartbeat.id);
         peer.excludes(now_ms, heartbeat, member).then(|| peer.heartbeat.address.clone())
     }
 
@@ -336,8 +334,7 @@ impl<T: TableAuthority> Authority<T> {
         let is_news = |peer: &Peer| {
             peer.heartbeat.epoch != heartbeat.epoch || peer.report.as_ref() != Some(&report)
         };
-        let is_news =
-            self.decider.cluster_table().gives_back() && self.peers.get(&id).is_some_and(is_news);
+        let is_news = self.decider.table().gives_back() && self.peers.get(&id).is_some_and(is_news);
         let check_ms =
             was_down || is_news || has_copied || heartbeat.leaving || !self.releases.is_empty();
         if self.refused.is_none() && self.record_heartbeat(now_ms, heartbeat) {
@@ -359,7 +356,7 @@ impl<T: TableAuthority> Authority<T> {
             }
             return count < PEERS_MAX;
         };
-        if peer.excludes(now_ms, &heartbeat, self.decider.cluster_table().member(heartbeat.id)) {
+        if peer.excludes(now_ms, &heartbeat, self.decider.table().member(heartbeat.id)) {
             return false;
         }
         let last = &peer.heartbeat;
@@ -426,9 +423,9 @@ impl<T: TableAuthority> Authority<T> {
     /// still have to hand over their keys, unless it is lost or was restarted.
     fn is_over(&self, release: &Release, now_ms: u64) -> bool {
         let Some(peer) = self.peers.get(&release.from) else { return true };
-        if self.decider.cluster_table().has_tenures() {
+        if self.decider.table().has_tenures() {
             return peer.heartbeat.epoch >= release.epoch
-                || self.decider.cluster_table().number(release.from).is_none();
+                || self.decider.table().number(release.from).is_none();
         }
         let is_empty = peer.was_heard() && peer.heartbeat.epoch == 0;
         let has_no_keys = !self.rules.wait || is_empty || self.is_lost(release.from, now_ms);
@@ -457,7 +454,7 @@ impl<T: TableAuthority> Authority<T> {
         if self.plan_parking(now_ms) {
             return;
         }
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let members = table.members.values().map(|member| member.id);
         let lost: Vec<NodeId> =
             members.filter(|&id| !is_new && self.is_given_up(id, now_ms)).collect();
@@ -468,7 +465,7 @@ impl<T: TableAuthority> Authority<T> {
         let leaving = self.leaving(now_ms);
         let absent = self.absent(now_ms);
         self.plan_moves(now_ms, &leaving, &absent);
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let (unready, gives_back) = (self.unready(now_ms, &absent), table.gives_back());
         let is_copied = |slot: u16, from: NodeId| {
             let peer = self.peers.get(&from).filter(|_| self.rules.copies);
@@ -523,13 +520,13 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the members that can neither give nor take slots now, but keep theirs.
     fn absent(&self, now_ms: u64) -> Vec<NodeId> {
-        let members = self.decider.cluster_table().members.values().map(|member| member.id);
+        let members = self.decider.table().members.values().map(|member| member.id);
         members.filter(|&id| self.records_tenures() && !self.is_present(id, now_ms)).collect()
     }
 
     /// Returns the members that cannot be handed slots now.
     fn unready(&self, now_ms: u64, absent: &[NodeId]) -> Vec<NodeId> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let is_ready = |peer: &Peer| {
             // Without its tenure, it could not save the keys.
             peer.can_receive(now_ms) && (!table.has_tenures() || self.is_in_charge(peer))
@@ -540,22 +537,22 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Returns a copy of the table, with the next epoch.
-    fn next_table(&self) -> ClusterTable {
-        ClusterTable { epoch: self.decider.next_epoch(), ..self.decider.cluster_table().clone() }
+    fn next_table(&self) -> Table {
+        Table { epoch: self.decider.next_epoch(), ..self.decider.table().clone() }
     }
 
-    fn propose_table(&mut self, mut next: ClusterTable, releases: Vec<Release>, lost: Vec<NodeId>) {
-        next.forget_offers(self.decider.cluster_table());
+    fn propose_table(&mut self, mut next: Table, releases: Vec<Release>, lost: Vec<NodeId>) {
+        next.forget_offers(self.decider.table());
         self.complete(&mut next);
-        self.concerned = takeovers::concerned(self.decider.cluster_table(), &next);
-        if self.decider.submit(self.decider.cluster_table().epoch, next).is_ok() {
+        self.concerned = takeovers::concerned(self.decider.table(), &next);
+        if self.decider.submit(self.decider.table().epoch, next).is_ok() {
             self.proposal = Some((releases, lost));
         }
     }
 
     /// Plans where slots will go, and informs their owners of changes, so that they copy the keys first.
     fn plan_moves(&mut self, now_ms: u64, leaving: &[NodeId], absent: &[NodeId]) {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let moves = match table.has_tenures() && !self.does_any_stay(now_ms) {
             true => Moves::begun(table),
             false => detours::replan(&self.moves, table, (leaving, absent), &self.peers),
@@ -576,7 +573,7 @@ impl<T: TableAuthority> Authority<T> {
     fn decided(&mut self) {
         let Some((releases, _)) = self.proposal.take() else { return };
         self.retiring = self.retiring();
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let changed = table.slots.iter().filter(|(_, slot)| slot.since == table.epoch);
         let owners = changed.filter_map(|(_, slot)| Some(table.members.get(&slot.owner?)?.id));
         let mut concerned = std::mem::take(&mut self.concerned);
@@ -591,14 +588,14 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     fn news_to(&mut self, is_concerned: impl Fn(&Peer) -> bool) {
-        let epoch = self.decider.cluster_table().epoch;
+        let epoch = self.decider.table().epoch;
         let concerned = self.peers.values().filter(|peer| peer.is_connected && is_concerned(peer));
         self.actions.extend(concerned.map(|peer| Action::News(peer.heartbeat.id, epoch)));
     }
 
     /// Informs coordinators when the set of unavailable members changes.
     fn mark_down(&mut self, now_ms: u64) {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let is_down = |&id: &NodeId| match table.has_tenures() {
             true => !self.is_present(id, now_ms),
             false => self.peers.get(&id).is_none_or(|peer| peer.is_down(now_ms)),

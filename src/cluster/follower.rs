@@ -8,13 +8,13 @@ use super::lease::Identity;
 use super::lease::fence::Refusal;
 use super::protocol::message::{Grant, Heartbeat, Role};
 use super::rules::{HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, PEERS_MAX, RETURN_MS, SILENT_MS};
-use super::table::{ClusterTable, Epoch, NodeId};
+use super::table::{Epoch, NodeId, Table};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Where to send a request for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// To this member of the table. The link first announces the epoch of the table (`ClusterTable::epoch`), unless it was
+    /// To this member of the table. The link first announces the epoch of the table (`Table::epoch`), unless it was
     /// the last one that it announced.
     To(u16),
     /// Nowhere yet: the slot is between two owners, for some milliseconds, or a standby is about to take over. Try again
@@ -34,7 +34,7 @@ pub(super) enum Retry {
     Fail,
 }
 
-impl ClusterTable {
+impl Table {
     /// Returns the epoch that a node must have confirmed before [`Follower::route`] sends it requests for all its slots.
     pub(crate) fn awaited_epoch(&self, id: NodeId) -> Epoch {
         let Some(number) = self.number(id) else { return 0 };
@@ -55,7 +55,7 @@ struct LastHeartbeat {
 /// The state of a coordinator. The authority's own coordinator has one too.
 pub struct Follower {
     identity: Identity,
-    table: ClusterTable,
+    table: Table,
     /// Members that the authority cannot reach. Cleared when the authority has been silent for too long.
     down: Vec<NodeId>,
     /// Until then, requests wait for the authority's first answer. 0 once it has arrived.
@@ -83,7 +83,7 @@ impl Follower {
     pub fn new(identity: Identity, now_ms: u64) -> Self {
         Follower {
             identity,
-            table: ClusterTable::default(),
+            table: Table::default(),
             down: Vec::new(),
             awaited_until_ms: now_ms + RETURN_MS,
             granted_ms: 0,
@@ -105,7 +105,7 @@ impl Follower {
     }
 
     /// Returns the current table.
-    pub(crate) fn cluster_table(&self) -> &ClusterTable {
+    pub(crate) fn table(&self) -> &Table {
         &self.table
     }
 
@@ -321,7 +321,7 @@ mod tests {
     use super::super::table::Member;
     use super::*;
 
-    fn grant(table: &ClusterTable, down: Vec<NodeId>) -> Grant {
+    fn grant(table: &Table, down: Vec<NodeId>) -> Grant {
         let update = Some(table.update_since(0));
         Grant {
             incarnation: 1,
@@ -340,7 +340,7 @@ mod tests {
         let identity = Identity { id: NodeId([9; 20]), incarnation: 1, address: "h:1".to_owned() };
         let mut follower = Follower::new(identity, 0);
         let (id, address) = (NodeId([1; 20]), "h:2".to_owned());
-        let mut table = ClusterTable { epoch: 5, ..ClusterTable::default() };
+        let mut table = Table { epoch: 5, ..Table::default() };
         let number = table.admit(Member { id, address: address.clone(), capacity: 1 });
         table.set_owner(0..9, Some(number));
         follower.grant(10, &grant(&table, vec![]));
@@ -356,7 +356,7 @@ mod tests {
         let node = NodeId([1; 20]);
         let mut follower = Follower::new(identity, 0);
         assert_eq!(follower.route(0), Route::Down, "nobody is a member");
-        let mut table = ClusterTable { epoch: 5, ..ClusterTable::default() };
+        let mut table = Table { epoch: 5, ..Table::default() };
         let number = table.admit(Member { id: node, address: "h:2".to_owned(), capacity: 1 });
         table.set_owner(0..9, Some(number));
         assert!(follower.grant(10, &grant(&table, vec![])));
@@ -383,18 +383,12 @@ mod tests {
         assert_eq!(follower.route(0), Route::To(number));
         assert_eq!((heartbeat.epoch, heartbeat.seen), (5, 6));
         // Older tables and answers to other incarnations have no effect.
-        assert!(
-            !follower
-                .grant(30, &grant(&ClusterTable { epoch: 4, ..ClusterTable::default() }, vec![]))
-        );
+        assert!(!follower.grant(30, &grant(&Table { epoch: 4, ..Table::default() }, vec![])));
         assert!(!follower.grant(
             30,
-            &Grant {
-                incarnation: 2,
-                ..grant(&ClusterTable { epoch: 7, ..ClusterTable::default() }, vec![])
-            }
+            &Grant { incarnation: 2, ..grant(&Table { epoch: 7, ..Table::default() }, vec![]) }
         ));
-        assert_eq!(follower.cluster_table(), &table);
+        assert_eq!(follower.table(), &table);
     }
 
     #[test]
@@ -408,7 +402,7 @@ mod tests {
         assert!(!follower.awaits_table(), "there may be no authority");
         // The cluster may have no nodes yet. Requests that wait must learn that.
         let mut follower = start();
-        let answer = grant(&ClusterTable::default(), vec![]);
+        let answer = grant(&Table::default(), vec![]);
         assert!(follower.grant(110, &answer) && !follower.awaits_table());
         assert!(!follower.grant(120, &answer));
     }
@@ -418,7 +412,7 @@ mod tests {
         let identity = Identity { id: NodeId([9; 20]), incarnation: 1, address: "h:1".to_owned() };
         let node = NodeId([1; 20]);
         let mut follower = Follower::new(identity, 0);
-        let mut table = ClusterTable { epoch: 5, ..ClusterTable::default() };
+        let mut table = Table { epoch: 5, ..Table::default() };
         let number = table.admit(Member { id: node, address: "h:2".to_owned(), capacity: 1 });
         table.set_owner(0..9, Some(number));
         follower.grant(10, &grant(&table, vec![]));
@@ -467,7 +461,7 @@ mod tests {
             assert_eq!(follower.route(0), Route::To(number));
         }
         // A restarted coordinator may hear the copy first. The table says who the member is.
-        let table = follower.cluster_table().clone();
+        let table = follower.table().clone();
         let identity = Identity { id: NodeId([9; 20]), incarnation: 1, address: "h:1".to_owned() };
         let mut follower = Follower::new(identity, 0);
         follower.heard(5, &copy);
@@ -480,7 +474,7 @@ mod tests {
     #[test]
     fn a_new_coordinator_repeats_no_epochs_of_other_clusters() {
         let (follower, _, heard) = with_a_node();
-        let table = follower.cluster_table().clone();
+        let table = follower.table().clone();
         let identity = Identity { id: NodeId([9; 20]), incarnation: 1, address: "h:1".to_owned() };
         let mut follower = Follower::new(identity, 0);
         follower.heard(0, &Heartbeat { epoch: 900, ..heard.clone() });

@@ -19,9 +19,9 @@ use super::status::protection;
 use super::status::service::{Service, Unreachable};
 use super::status::tolerance;
 use super::status::warnings::{Profile, Warning};
-use super::status::{ClusterView, Description, Machine, MemberState, MemberStatus, Status};
+use super::status::{Machine, MemberState, MemberStatus, Overview, Status, View};
 use super::stop::{self, Phase};
-use super::table::{ClusterTable, Epoch, NodeId};
+use super::table::{Epoch, NodeId, Table};
 use super::voters::{VoterOrder, outage};
 use crate::report::{ClusterReport, Standbys};
 use crate::stats::unix_us;
@@ -93,7 +93,7 @@ pub struct ClusterHandle {
     /// its epoch is 0 there.
     pub routes: watch::Sender<Arc<SlotTable>>,
     /// The source of CLUSTER and `LARDER CLUSTER`.
-    pub(crate) views: watch::Sender<Arc<ClusterView>>,
+    pub(crate) views: watch::Sender<Arc<View>>,
     /// Whether this member serves, as last determined by its membership.
     pub service: watch::Sender<Service>,
     /// The connected members.
@@ -191,24 +191,24 @@ impl ClusterHandle {
     }
 
     /// Returns this member's view of the cluster.
-    pub(crate) fn cluster_view(&self) -> Arc<ClusterView> {
+    pub(crate) fn view(&self) -> Arc<View> {
         self.views.borrow().clone()
     }
 
     /// Replaces the view, and returns the one before.
-    pub(crate) fn publish_view(&self, view: Arc<ClusterView>) -> Arc<ClusterView> {
+    pub(crate) fn publish_view(&self, view: Arc<View>) -> Arc<View> {
         self.views.send_replace(view)
     }
 
     /// Publishes the table that a node has received. `own` is the address at which its own machine reaches it, which
     /// may differ from the announced one.
-    pub(crate) fn take_table(&self, table: &ClusterTable, own: Option<String>) {
-        let view = ClusterView { table: table.clone(), at_ms: now_ms(), ..ClusterView::default() };
+    pub(crate) fn take_table(&self, table: &Table, own: Option<String>) {
+        let view = View { table: table.clone(), at_ms: now_ms(), ..View::default() };
         let before = self.publish_view(Arc::new(view));
         if !table.has_slots(self.id) {
             self.outages.note(&before.table, self.id);
         }
-        let mut known = ClusterTable { epoch: 0, ..table.clone() };
+        let mut known = Table { epoch: 0, ..table.clone() };
         let here = known.members.values_mut().find(|member| member.id == self.id);
         if let Some((member, own)) = here.zip(own) {
             member.address = own;
@@ -262,7 +262,7 @@ impl ClusterHandle {
     }
 
     /// Explains what parked slots wait for.
-    fn why_parked(&self, view: &ClusterView) -> String {
+    fn why_parked(&self, view: &View) -> String {
         if self.stop.phase().is_some_and(|phase| phase != Phase::Failed) {
             return "stopping: nothing is served while the keys are saved".to_owned();
         }
@@ -336,7 +336,7 @@ impl ClusterHandle {
 
     /// Returns the machines. A node knows none.
     pub(crate) fn machines(&self) -> Vec<Machine> {
-        let (view, register) = (self.cluster_view(), self.register.lock().clone());
+        let (view, register) = (self.view(), self.register.lock().clone());
         let age_ms = now_ms().saturating_sub(view.at_ms);
         view.status
             .as_ref()
@@ -345,7 +345,7 @@ impl ClusterHandle {
 
     /// Returns the standbys, if the cluster uses any.
     pub(crate) fn standbys(&self) -> Option<Standbys> {
-        protection::standbys(&self.cluster_view(), &self.profiles.lock())
+        protection::standbys(&self.view(), &self.profiles.lock())
     }
 
     /// Returns what the cluster can do if the server of this coordinator and these nodes stops.
@@ -365,7 +365,7 @@ impl ClusterHandle {
     }
 
     fn survey<T>(&self, nodes: &[NodeId], ask: impl FnOnce(&Surroundings<'_>) -> T) -> Option<T> {
-        let (view, register) = (self.cluster_view(), self.register.lock().clone());
+        let (view, register) = (self.view(), self.register.lock().clone());
         Some(ask(&Surroundings {
             table: &view.table,
             status: view.status.as_ref()?,
@@ -380,7 +380,7 @@ impl ClusterHandle {
     pub(crate) fn warnings(&self, has_password: bool) -> Vec<Warning> {
         let mistake = |text: &str| Warning::new(Warning::WRONG_JOIN, text.to_owned());
         let mut warnings: Vec<Warning> = self.service.borrow().mistakes().map(mistake).collect();
-        let view = self.cluster_view();
+        let view = self.view();
         let Some(status) = &view.status else { return warnings };
         warnings.extend(Warning::of_redis_dump());
         warnings.extend(
@@ -468,7 +468,7 @@ impl ClusterHandle {
         if failures.is_empty() {
             return Vec::new();
         }
-        let view = self.cluster_view();
+        let view = self.view();
         let unreachable = |member: &MemberStatus| {
             let is_up = matches!(member.state, MemberState::Up | MemberState::Leaving);
             let (id, address) = (member.id, member.address.clone());
@@ -486,7 +486,7 @@ impl ClusterHandle {
     }
 }
 
-impl Description {
+impl Overview {
     /// Describes the cluster as a member sees it now, without the warnings and settings of its server.
     pub(crate) fn of(cluster: &ClusterHandle) -> Self {
         // Before the view, so that a standby that takes over is in one of them.
@@ -494,7 +494,7 @@ impl Description {
         let (lost_keys, is_draining, machines) =
             (cluster.lost_keys(), cluster.is_draining(), cluster.machines());
         let mut leavers = cluster.leavers.lock();
-        let (view, now_ms) = (cluster.cluster_view(), now_ms());
+        let (view, now_ms) = (cluster.view(), now_ms());
         let shares = view.table.shares();
         let share = |number: &u16| shares.get(number).copied().unwrap_or(0);
         let members = view.table.members.iter();
@@ -504,7 +504,7 @@ impl Description {
         let mut status = view.status.as_ref().map(|status| status.aged(age_ms, cluster.id));
         status.iter_mut().for_each(|status| leavers.mark(now_ms, status));
         let register = cluster.register.lock().clone();
-        Description {
+        Overview {
             may_fail: status.as_ref().map(|status| tolerance::of(&view.table, status, &register)),
             id: cluster.id,
             is_coordinator: fence.is_none(),
@@ -555,7 +555,7 @@ mod tests {
         };
         let group = GroupStatus { voters: (1..4).map(voter).collect(), ..GroupStatus::default() };
         let status = Some(Status { group: Some(group), ..Status::default() });
-        cluster.publish_view(Arc::new(ClusterView { status, ..ClusterView::default() }));
+        cluster.publish_view(Arc::new(View { status, ..View::default() }));
         let problem = cluster.service_report().problem;
         assert!(problem.contains("start the coordinators at h:2 and h:3 again"), "{problem}");
     }

@@ -15,7 +15,7 @@ use super::failover::pairs::Report;
 use super::protocol::message::{Copied, Grant, Heartbeat, Move, Role};
 use super::rules::{ENDING_MS, HEARTBEAT_GAP_MS, HEARTBEAT_MS, LEASE_MS, Rules};
 use super::table::runs::SlotRuns;
-use super::table::{ClusterTable, Epoch, NodeId, Slot};
+use super::table::{Epoch, NodeId, Slot, Table};
 use crate::slot::SLOTS;
 use fence::Fence;
 use std::ops::Range;
@@ -63,7 +63,7 @@ pub struct Lease {
     identity: Identity,
     capacity: u64,
     rules: Rules,
-    table: ClusterTable,
+    table: Table,
     /// The epoch that heartbeats report.
     settled: Epoch,
     /// For each slot, the epoch under which its keys in the store were written. Kept when the node loses the slot.
@@ -102,7 +102,7 @@ impl Lease {
             identity,
             capacity,
             rules,
-            table: ClusterTable::default(),
+            table: Table::default(),
             settled: 0,
             held: SlotRuns::new(0),
             fence: Arc::new(Fence::none()),
@@ -138,7 +138,7 @@ impl Lease {
     }
 
     /// Returns the newest table that came with a lease.
-    pub(crate) fn cluster_table(&self) -> &ClusterTable {
+    pub(crate) fn table(&self) -> &Table {
         &self.table
     }
 
@@ -290,7 +290,7 @@ impl Lease {
     }
 
     /// Switches to a newer table.
-    fn adopt(&mut self, table: ClusterTable, until_ms: u64, actions: &mut Vec<Action>) {
+    fn adopt(&mut self, table: Table, until_ms: u64, actions: &mut Vec<Action>) {
         let duty = self.duty();
         let last = std::mem::replace(&mut self.table, table);
         self.follow_pairs(&last, &duty);
@@ -346,7 +346,7 @@ impl Lease {
     }
 
     /// Returns the node's slots in a table.
-    fn slots_of(&self, table: &ClusterTable) -> Vec<(Range<u16>, Slot)> {
+    fn slots_of(&self, table: &Table) -> Vec<(Range<u16>, Slot)> {
         let number = table.number(self.identity.id);
         number.map_or_else(Vec::new, |number| table.owned_by(number).collect())
     }
@@ -365,7 +365,7 @@ impl Lease {
 
     /// Returns slots that the node owned in the last table, whose keys it has, and that nobody owns now, with the epoch
     /// in which they were taken.
-    fn taken(&self, last: &ClusterTable) -> Vec<(Range<u16>, Epoch)> {
+    fn taken(&self, last: &Table) -> Vec<(Range<u16>, Epoch)> {
         let mut taken = Vec::new();
         for (run, was) in self.slots_of(last) {
             for (run, is) in self.table.slots.within(run) {
@@ -399,8 +399,8 @@ mod tests {
     }
 
     /// A table in which this node, or another one, owns the slots.
-    fn table(last: &ClusterTable, epoch: Epoch, slots: Range<u16>, is_ours: bool) -> ClusterTable {
-        let mut table = ClusterTable { epoch, ..last.clone() };
+    fn table(last: &Table, epoch: Epoch, slots: Range<u16>, is_ours: bool) -> Table {
+        let mut table = Table { epoch, ..last.clone() };
         if table.members.is_empty() {
             for id in [ME, NodeId([2; 20])] {
                 table.admit(Member { id, address: "h:1".to_owned(), capacity: 1 });
@@ -410,7 +410,7 @@ mod tests {
         table
     }
 
-    fn grant(sent_ms: u64, table: &ClusterTable) -> Grant {
+    fn grant(sent_ms: u64, table: &Table) -> Grant {
         let update = Some(table.update_since(0));
         Grant {
             incarnation: 5,
@@ -436,7 +436,7 @@ mod tests {
     fn serves_what_it_was_given_once_that_is_empty() {
         let mut lease = lease();
         assert_eq!(lease.fence().check(0, 0), Err(Refusal::NoLease));
-        let first = table(&ClusterTable::default(), 3, 0..100, true);
+        let first = table(&Table::default(), 3, 0..100, true);
         assert_eq!(to_drop(lease.grant(10, &grant(5, &first))), Some(Vec::from_iter(0..100)));
         assert_eq!(lease.fence().check(0, 20), Err(Refusal::NotMine(3)));
         let actions = lease.settled(30, 3);
@@ -455,7 +455,7 @@ mod tests {
 
     #[test]
     fn reports_a_stall_only_while_it_hears_the_authority() {
-        let (mut lease, first) = (lease(), table(&ClusterTable::default(), 3, 0..100, true));
+        let (mut lease, first) = (lease(), table(&Table::default(), 3, 0..100, true));
         lease.stalled(100, 7);
         lease.grant(110, &grant(90, &first));
         assert_eq!(lease.report().stalled, None);
@@ -467,7 +467,7 @@ mod tests {
     #[test]
     fn drops_what_was_away() {
         let mut lease = lease();
-        let first = table(&ClusterTable::default(), 3, 0..100, true);
+        let first = table(&Table::default(), 3, 0..100, true);
         lease.grant(0, &grant(0, &first));
         lease.settled(0, 3);
         lease.settled(0, 3);
@@ -491,9 +491,9 @@ mod tests {
 
     /// Returns a table of epoch 3 in which another node owns slots, and one of epoch 4 in which this node, its standby,
     /// has taken over.
-    fn takeover(has_tenures: bool) -> [ClusterTable; 2] {
+    fn takeover(has_tenures: bool) -> [Table; 2] {
         let member = |id| Member { id, address: "h:1".to_owned(), capacity: 1 };
-        let mut paired = ClusterTable { epoch: 3, ..ClusterTable::default() };
+        let mut paired = Table { epoch: 3, ..Table::default() };
         let number = paired.admit(member(NodeId([2; 20])));
         paired.set_owner(0..100, Some(number));
         let stream = Stream {
@@ -510,7 +510,7 @@ mod tests {
         if has_tenures {
             paired.begin_tenure(number, (1, false, false), 0);
         }
-        let mut promoted = ClusterTable { epoch: 4, ..paired.clone() };
+        let mut promoted = Table { epoch: 4, ..paired.clone() };
         promoted.promote(number, member(ME), 3, false);
         if has_tenures {
             promoted.begin_tenure(number, (5, false, false), 3);
@@ -519,8 +519,8 @@ mod tests {
     }
 
     /// A table that admits this process without keys.
-    fn admitted_empty(last: &ClusterTable, epoch: Epoch) -> ClusterTable {
-        let mut table = ClusterTable { epoch, ..last.clone() };
+    fn admitted_empty(last: &Table, epoch: Epoch) -> Table {
+        let mut table = Table { epoch, ..last.clone() };
         table.begin_tenure(0, (5, false, false), 0);
         table
     }
@@ -547,7 +547,7 @@ mod tests {
         lease.grant(0, &grant(0, &paired));
         let raised = admitted_empty(&promoted, 5);
         for epoch in [5, 6] {
-            lease.grant(10, &grant(10, &ClusterTable { epoch, ..raised.clone() }));
+            lease.grant(10, &grant(10, &Table { epoch, ..raised.clone() }));
             assert_eq!(lease.duty(), Duty::Promote { stream: 3 });
         }
     }
@@ -556,7 +556,7 @@ mod tests {
     fn keeps_no_copied_keys_of_slots_that_another_process_has_served() {
         let ([paired, promoted], mut lease) = (takeover(true), lease());
         lease.grant(0, &grant(0, &paired));
-        let mut later = ClusterTable { epoch: 5, ..promoted };
+        let mut later = Table { epoch: 5, ..promoted };
         later.take(0..100, Some(0));
         later.epoch = 6;
         later.set_owner(0..100, Some(0));
@@ -588,7 +588,7 @@ mod tests {
     #[test]
     fn gives_up_and_keeps_to_it() {
         let mut lease = lease();
-        let first = table(&ClusterTable::default(), 3, 0..100, true);
+        let first = table(&Table::default(), 3, 0..100, true);
         lease.grant(0, &grant(0, &first));
         lease.settled(0, 3);
         lease.settled(0, 3);
@@ -616,9 +616,9 @@ mod tests {
         };
         assert_eq!(seen(lease.news(0, 900)), 0);
         // An authority without a table does not keep the node from joining another one.
-        lease.grant(10, &Grant { update: None, ..grant(0, &ClusterTable::default()) });
+        lease.grant(10, &Grant { update: None, ..grant(0, &Table::default()) });
         assert!(lease.fence().holds(10) && !lease.is_bound(10));
-        lease.grant(10, &grant(0, &table(&ClusterTable::default(), 3, 0..100, false)));
+        lease.grant(10, &grant(0, &table(&Table::default(), 3, 0..100, false)));
         assert!(lease.is_bound(10));
         assert_eq!(
             seen(lease.linked(10, 900)),
@@ -631,7 +631,7 @@ mod tests {
     #[test]
     fn takes_no_table_without_a_lease() {
         let mut lease = lease();
-        let first = table(&ClusterTable::default(), 3, 0..100, true);
+        let first = table(&Table::default(), 3, 0..100, true);
         assert!(lease.grant(LEASE_MS, &grant(0, &first)).is_empty(), "it has ended");
         assert!(
             lease.grant(0, &Grant { incarnation: 4, ..grant(0, &first) }).is_empty(),
@@ -642,6 +642,6 @@ mod tests {
             "the table is missing"
         );
         assert!(lease.linked(0, 3).len() == 1, "it asks for the table");
-        assert_eq!((lease.cluster_table().epoch, lease.fence().until_ms()), (0, 0));
+        assert_eq!((lease.table().epoch, lease.fence().until_ms()), (0, 0));
     }
 }

@@ -368,7 +368,7 @@ impl Life {
 
     /// Returns how long the node waits for a lease.
     fn grace_ms(&self, lease: &Lease, facts: &Facts, has_slots: bool) -> u64 {
-        if !lease.cluster_table().has_tenures() {
+        if !lease.table().has_tenures() {
             return if has_slots { UNLEASED_MS } else { BRIEF_MS };
         }
         match (facts.is_ending, facts.is_deserted) {
@@ -425,7 +425,7 @@ impl Life {
     }
 
     fn begin_stop(&mut self, lease: &Lease, facts: &Facts) -> Option<Command> {
-        let stream = lease.cluster_table().stream_from(lease.id()).map(|it| it.number);
+        let stream = lease.table().stream_from(lease.id()).map(|it| it.number);
         if stream.is_none() && !facts.expects_stream(lease) {
             return self.begin_handover(lease, facts, facts.now_ms);
         }
@@ -450,7 +450,7 @@ impl Life {
         facts: &Facts,
         mut attempt: Switchover,
     ) -> Option<Command> {
-        let stream = lease.cluster_table().stream_from(lease.id());
+        let stream = lease.table().stream_from(lease.id());
         let may_retry = facts.outlook.is_some() && attempt.streams < STREAMS_MAX;
         if let Some(new) = stream.filter(|it| may_retry && Some(it.number) != attempt.stream) {
             attempt.stream = Some(new.number);
@@ -528,7 +528,7 @@ impl Life {
     ) -> Option<Command> {
         let Facts { now_ms, migration, .. } = *facts;
         // Other nodes could not take over slots while this process was paused, so that time does not count.
-        if facts.gap_ms >= LEASE_MS || lease.cluster_table().is_parked() {
+        if facts.gap_ms >= LEASE_MS || lease.table().is_parked() {
             deadline.note_pause(facts.gap_ms);
         }
         let has_lease = facts.has_lease(lease);
@@ -630,14 +630,13 @@ impl Life {
 impl Facts {
     /// Returns whether the node can count on an authority.
     pub(crate) fn has_lease(&self, lease: &Lease) -> bool {
-        lease.fence().holds(self.now_ms)
-            && !(self.is_deserted && lease.cluster_table().has_tenures())
+        lease.fence().holds(self.now_ms) && !(self.is_deserted && lease.table().has_tenures())
     }
 
     /// Returns whether a node of a server that sends no stream is about to: a standby for it is starting, or it is a
     /// standby itself that is just becoming the owner.
     fn expects_stream(&self, lease: &Lease) -> bool {
-        let received = lease.cluster_table().stream_to(lease.id());
+        let received = lease.table().stream_to(lease.id());
         self.outlook.is_some_and(|outlook| {
             outlook.expects_standby && self.has_slots
                 || received.is_some_and(|(_, stream)| stream.is_switching)

@@ -10,7 +10,7 @@ use super::status::{MemberState, MemberStatus, Status};
 use crate::cluster::authority::matching::{Market, Site};
 use crate::cluster::failover::pairs::Stream;
 use crate::cluster::protocol::message::Role;
-use crate::cluster::table::{ClusterTable, Member, NodeId};
+use crate::cluster::table::{Member, NodeId, Table};
 use std::collections::BTreeMap;
 
 /// Keys are handed over only if the other nodes have one part in so many more room than the keys take here.
@@ -45,7 +45,7 @@ pub(crate) enum StopVerdict {
 
 /// The cluster, as one server knows it.
 pub(super) struct Surroundings<'a> {
-    pub(super) table: &'a ClusterTable,
+    pub(super) table: &'a Table,
     pub(super) status: &'a Status,
     pub(super) profiles: &'a BTreeMap<NodeId, Profile>,
     pub(super) register: &'a Register,

@@ -7,7 +7,7 @@
 //! nobody has served the slots since. That table is replaced before anybody does, so no copy of the file loads again.
 
 use crate::cluster::failover::tenures::why_void;
-use crate::cluster::table::{ClusterId, ClusterTable, Epoch, NodeId, Slot};
+use crate::cluster::table::{ClusterId, Epoch, NodeId, Slot, Table};
 use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ impl Slot {
     }
 }
 
-impl ClusterTable {
+impl Table {
     /// Returns whether the slots are parked: all are, or none.
     pub(crate) fn is_parked(&self) -> bool {
         self.slots.get(0).parked_for().is_some()
@@ -39,8 +39,8 @@ impl ClusterTable {
     }
 
     /// Returns the next table, which parks all slots for their owners.
-    pub(crate) fn parked(&self, epoch: Epoch) -> ClusterTable {
-        let mut next = ClusterTable { epoch, ..self.clone() };
+    pub(crate) fn parked(&self, epoch: Epoch) -> Table {
+        let mut next = Table { epoch, ..self.clone() };
         for (run, slot) in self.slots.iter() {
             next.take(run, slot.owner.map(|number| number | PARKED));
         }
@@ -50,8 +50,8 @@ impl ClusterTable {
     }
 
     /// Returns the next table, which gives the parked slots back.
-    pub(crate) fn resumed(&self, epoch: Epoch) -> ClusterTable {
-        let mut next = ClusterTable { epoch, ..self.clone() };
+    pub(crate) fn resumed(&self, epoch: Epoch) -> Table {
+        let mut next = Table { epoch, ..self.clone() };
         for (run, slot) in self.slots.iter() {
             next.set_owner(run, slot.parked_for());
         }
@@ -69,13 +69,13 @@ pub(crate) struct Claim {
 
 impl Claim {
     /// Returns the only claim that is valid for a node under a table.
-    pub(crate) fn of(table: &ClusterTable, node: NodeId) -> Option<Claim> {
+    pub(crate) fn of(table: &Table, node: NodeId) -> Option<Claim> {
         let has_slots = table.is_parked() && !table.parked_slots(node).is_empty();
         has_slots.then_some(Claim { cluster: table.cluster, epoch: table.epoch, node })
     }
 
     /// Explains why it is not that one.
-    pub(crate) fn why_void(&self, table: &ClusterTable, node: NodeId) -> &'static str {
+    pub(crate) fn why_void(&self, table: &Table, node: NodeId) -> &'static str {
         why_void((self.cluster, self.node), table, node)
     }
 }

@@ -3,7 +3,7 @@
 use super::follower::Route;
 use super::table::annex::{Annex, Stream};
 use super::table::runs::SlotRuns;
-use super::table::{ClusterTable, Epoch, Member, NodeId, Slot};
+use super::table::{Epoch, Member, NodeId, Slot, Table};
 use crate::slot::SLOTS;
 use sha2::{Digest, Sha256};
 use std::ops::RangeInclusive;
@@ -101,8 +101,8 @@ impl SlotTable {
             nodes: (0..nodes.len() as u16).map(node).collect(),
             addresses: nodes,
             annex: None,
-            slots: ClusterTable::default().slots,
-            by_number: ClusterTable::default().slots,
+            slots: Table::default().slots,
+            by_number: Table::default().slots,
             owners,
         })
     }
@@ -133,8 +133,8 @@ impl SlotTable {
             nodes: vec![],
             owners: [owner; SLOTS].into(),
             annex: None,
-            slots: ClusterTable::default().slots,
-            by_number: ClusterTable::default().slots,
+            slots: Table::default().slots,
+            by_number: Table::default().slots,
         }
     }
 
@@ -167,7 +167,7 @@ impl SlotTable {
     /// Converts a cluster's table for a coordinator, based on what this knows of the nodes, for example by
     /// [`super::Follower::is_down`] and [`super::Follower::route`].
     pub(crate) fn of_table(
-        table: &ClusterTable,
+        table: &Table,
         is_down: impl Fn(NodeId) -> bool,
         route: impl Fn(u16) -> Route,
     ) -> Self {

@@ -14,7 +14,7 @@ use super::ports;
 use super::protocol::message::Role;
 use super::protocol::versions::{Incompatible, Versions};
 use super::rules::SILENT_MS;
-use super::table::{ClusterId, ClusterTable, Epoch, Member, NodeId};
+use super::table::{ClusterId, Epoch, Member, NodeId, Table};
 use super::voters::GroupStatus;
 use crate::report::{ClusterReport, Standbys};
 use serde::{Deserialize, Serialize};
@@ -203,9 +203,9 @@ impl Status {
 
 /// A member's view of the cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClusterView {
+pub(crate) struct View {
     /// The newest table that this member knows.
-    pub(crate) table: ClusterTable,
+    pub(crate) table: Table,
     /// Its members that are unavailable, as far as this member knows.
     pub(crate) down: Vec<NodeId>,
     /// The last status from the authority, updated by this member. `None` on nodes.
@@ -214,7 +214,7 @@ pub(crate) struct ClusterView {
     pub(crate) at_ms: u64,
 }
 
-impl ClusterView {
+impl View {
     /// Returns the addresses of the nodes that are down, and for how many milliseconds each has been silent. A node is
     /// omitted if another one that is up has its address.
     pub(crate) fn down_nodes(&self, now_ms: u64) -> Vec<(&str, Option<u64>)> {
@@ -224,7 +224,7 @@ impl ClusterView {
 }
 
 impl Status {
-    /// See [`ClusterView::down_nodes`].
+    /// See [`View::down_nodes`].
     pub(crate) fn down_nodes(&self, age_ms: u64) -> Vec<(&str, Option<u64>)> {
         let members = || self.members.iter();
         let is_replaced = |address: &str| {
@@ -240,7 +240,7 @@ impl Status {
 
 /// A server's description of its cluster: the reply to `LARDER CLUSTER`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Description {
+pub(crate) struct Overview {
     /// Its own identifier.
     pub(crate) id: NodeId,
     /// Whether it is a coordinator.
@@ -312,7 +312,7 @@ pub(crate) struct Tolerance {
 pub(crate) const MERGE_ADVICE: &str = "To have only one, leave the cluster that has your keys running, and start the members \
      of the other again with --join to it, an empty --data-dir and no --authority; a `larder server` with an empty --dir";
 
-impl Description {
+impl Overview {
     /// Returns why this server does not talk to some members, a sentence each.
     pub(crate) fn refused_members(&self) -> impl Iterator<Item = String> {
         let strangers = self.strangers.iter().map(|address| {

@@ -1,7 +1,7 @@
 //! The slot table of a cluster: which member owns each slot, and since which epoch.
 //!
 //! Each change of the table gets a new epoch, and each slot has the epoch of its last change. So the changes since an
-//! epoch are the slots with a later one ([`ClusterTable::update_since`]), and an owner that finds an unknown epoch has lost
+//! epoch are the slots with a later one ([`Table::update_since`]), and an owner that finds an unknown epoch has lost
 //! the slot in between, even if it did not notice.
 
 pub(super) mod annex;
@@ -86,7 +86,7 @@ pub struct Slot {
 
 /// Which member owns which slot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ClusterTable {
+pub(crate) struct Table {
     /// The cluster. `None` in the empty table, and in clusters that an earlier release has founded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<ClusterId>,
@@ -104,10 +104,10 @@ pub(crate) struct ClusterTable {
     pub(crate) annex: Option<Box<Annex>>,
 }
 
-impl Default for ClusterTable {
+impl Default for Table {
     fn default() -> Self {
         let slots = SlotRuns::new(Slot { owner: None, since: 0, after: 0, next: None });
-        ClusterTable {
+        Table {
             cluster: None,
             epoch: 0,
             members: BTreeMap::new(),
@@ -145,7 +145,7 @@ impl Update {
     }
 }
 
-impl ClusterTable {
+impl Table {
     /// Returns the number of a member.
     pub(crate) fn number(&self, id: NodeId) -> Option<u16> {
         self.members.iter().find(|(_, member)| member.id == id).map(|(&number, _)| number)
@@ -217,7 +217,7 @@ impl ClusterTable {
     /// Returns the changes since the table of an earlier epoch, or everything for 0.
     pub(crate) fn update_since(&self, base: Epoch) -> Update {
         let slots = self.slots.iter().filter(|(_, slot)| slot.since > base).collect();
-        let ClusterTable { cluster, epoch, .. } = *self;
+        let Table { cluster, epoch, .. } = *self;
         let (members, losses) = (self.members.clone(), self.losses.clone());
         Update { cluster, base, epoch, members, slots, losses, standbys: self.annex.clone() }
     }
@@ -226,8 +226,8 @@ impl ClusterTable {
     ///
     /// # Errors
     /// The update is for a later table than this one, or contains slots or owners that do not exist.
-    pub(crate) fn updated(&self, update: &Update) -> Result<ClusterTable, &'static str> {
-        let mut table = if update.base == 0 { ClusterTable::default() } else { self.clone() };
+    pub(crate) fn updated(&self, update: &Update) -> Result<Table, &'static str> {
+        let mut table = if update.base == 0 { Table::default() } else { self.clone() };
         if update.base > table.epoch {
             return Err("the update is for a later table");
         }
@@ -280,10 +280,9 @@ mod tests {
 
     #[test]
     fn a_cluster_keeps_its_id_if_an_earlier_release_leaves_it_out() {
-        let table =
-            ClusterTable { cluster: Some(ClusterId(7)), epoch: 5, ..ClusterTable::default() };
-        let update = ClusterTable { cluster: None, epoch: 6, ..table.clone() }.update_since(0);
-        assert_eq!(table.updated(&update).unwrap(), ClusterTable { epoch: 6, ..table });
+        let table = Table { cluster: Some(ClusterId(7)), epoch: 5, ..Table::default() };
+        let update = Table { cluster: None, epoch: 6, ..table.clone() }.update_since(0);
+        assert_eq!(table.updated(&update).unwrap(), Table { epoch: 6, ..table });
     }
 
     #[test]
@@ -299,7 +298,7 @@ mod tests {
 
     #[test]
     fn numbers_are_given_again() {
-        let mut table = ClusterTable::default();
+        let mut table = Table::default();
         assert_eq!([0, 1, 2].map(|n| table.admit(member(n))), [0, 1, 2]);
         table.members.remove(&1);
         assert_eq!(table.admit(member(3)), 1);
@@ -308,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_new_member_owns_nothing() {
-        let mut table = ClusterTable::default();
+        let mut table = Table::default();
         assert_eq!([0, 1, 2].map(|number| table.admit(member(number))), [0, 1, 2]);
         table.set_owner(0..9, Some(1));
         assert_eq!(table.owners().map(|owner| owner.id).collect::<Vec<_>>(), [NodeId([1; 20])]);
@@ -322,7 +321,7 @@ mod tests {
             at in 0usize..20,
             on in 0usize..20,
         ) {
-            let mut tables = vec![ClusterTable::default()];
+            let mut tables = vec![Table::default()];
             for (first, length, owner) in steps {
                 let mut table = tables.last().unwrap().clone();
                 table.cluster = Some(ClusterId(7));

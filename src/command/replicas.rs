@@ -25,7 +25,7 @@ pub(crate) struct Copies {
 pub(crate) fn is_logging(server: &Server) -> bool {
     match server.cluster_handle().filter(|_| server.store.is_none()) {
         Some(cluster) => {
-            let table = &cluster.cluster_view().table;
+            let table = &cluster.view().table;
             table.owners().any(|owner| table.tenure_of(owner.id).is_some_and(|it| it.logs))
         }
         None => server.config.number_of(Setting::Appendonly) != 0,
@@ -35,9 +35,7 @@ pub(crate) fn is_logging(server: &Server) -> bool {
 /// Returns whether a node has a standby in sync that keeps a log.
 pub(crate) fn has_standby_log(server: &Server) -> bool {
     let cluster = server.node().filter(|node| node.replication.is_protected()).and(server.member());
-    cluster.is_some_and(|it| {
-        it.cluster_view().table.stream_from(it.id).is_some_and(|it| it.standby_logs)
-    })
+    cluster.is_some_and(|it| it.view().table.stream_from(it.id).is_some_and(|it| it.standby_logs))
 }
 
 /// A request of WAIT or WAITAOF.
@@ -129,7 +127,7 @@ pub(super) fn protected(
     };
     let cluster = cx.server.member().filter(|_| is_protected);
     let slots = cluster.and_then(|cluster| {
-        let (fence, view) = (cluster.fences.as_ref()?.current(), cluster.cluster_view());
+        let (fence, view) = (cluster.fences.as_ref()?.current(), cluster.view());
         let number = view.table.number(cluster.id)?;
         let known = view.table.owned_by(number).filter(|(_, slot)| slot.since <= epoch);
         let served = known.filter(|(run, _)| fence.slots().has(run.start));

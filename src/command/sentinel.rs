@@ -113,7 +113,7 @@ impl Discovery {
         let (mut masters, mut others, mut gone, mut withdrawn) = Default::default();
         let (report, mut is_starting) = (cluster.map(|it| it.service_report()), false);
         if let Some(cluster) = cluster {
-            let (view, register) = (cluster.cluster_view(), cluster.register.lock().clone());
+            let (view, register) = (cluster.view(), cluster.register.lock().clone());
             let age_ms = now_ms().saturating_sub(view.at_ms);
             let status = view.status.iter().map(|status| status.aged(age_ms, cluster.id));
             let all = status.flat_map(|status| register.coordinators(&status));

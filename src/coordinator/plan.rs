@@ -359,10 +359,7 @@ pub(super) fn local_and_nodes(
                 let request = if is_larder(node) { &request } else { &sign_of_life };
                 Part::whole(node, db, request.args())
             });
-            Planned::Parts(
-                parts.collect(),
-                Join::Statistics { own: Bytes::new(), form, addrs, all },
-            )
+            Planned::Parts(parts.collect(), Join::Report { own: Bytes::new(), form, addrs, all })
         }
         Merge::ConfigGet => {
             let of_nodes = PARAMS.iter().filter(|param| param.is_read_from_nodes());
@@ -415,7 +412,7 @@ pub(super) fn local_and_nodes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{ClusterTable, Member, NodeId, Owner, Route};
+    use crate::cluster::{Member, NodeId, Owner, Route, Table};
     use crate::command::lookup;
 
     fn table() -> SlotTable {
@@ -499,7 +496,7 @@ mod tests {
             let table = table();
             let known = Nodes { table: &table, up: vec![0, 2], down: vec![] };
             let planned = local_and_nodes(&known, is_larder, 0, args.args(), merge);
-            let Ok(Planned::Parts(parts, Join::Statistics { .. })) = planned else {
+            let Ok(Planned::Parts(parts, Join::Report { .. })) = planned else {
                 panic!("not a report")
             };
             assert_eq!(parts[0].request.front(), b"*1\r\n$4\r\nPING\r\n");
@@ -516,7 +513,7 @@ mod tests {
     #[test]
     fn an_address_is_one_node() {
         // A node was restarted without its directory: its former member is still in the table.
-        let mut members = ClusterTable::default();
+        let mut members = Table::default();
         for (number, address) in ["h:1", "h:2", "h:1"].into_iter().enumerate() {
             let id = NodeId([number as u8; 20]);
             members.admit(Member { id, address: address.to_owned(), capacity: 1 });

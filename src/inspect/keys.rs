@@ -3,7 +3,7 @@
 use crate::logging::is_unprintable;
 use crate::report::{
     Ages, BigKey, Curve, CurvePoint, Form, HotKey, KEYS_MAX, Latency, PrefixReport, PrefixSavings,
-    Prefixes, Statistics, TypeReport, ratio,
+    Prefixes, Report, TypeReport, ratio,
 };
 use crate::state::Server;
 use crate::store::DetailedSample;
@@ -17,7 +17,7 @@ const KEY_BYTES_MAX: usize = 128;
 /// A full cache holds this share of what it could if all were compressed, and nothing kept in reserve.
 const COMPRESSED_SHARE: f64 = 0.95;
 
-impl Statistics {
+impl Report {
     /// Adds the statistics of a node's keys.
     pub(super) fn add_keys(
         &mut self,

@@ -4,8 +4,8 @@ use super::keys::shown;
 use crate::config::Setting;
 use crate::report::AwaitedKey;
 use crate::report::{
-    Cache, Candidate, CommandReport, Disk, Exempt, Form, Latency, ReportingServer, Savings,
-    Statistics, Traffic, Transactions,
+    Cache, Candidate, CommandReport, Disk, Exempt, Form, Latency, Report, ReportingServer, Savings,
+    Traffic, Transactions,
 };
 use crate::state::Server;
 use crate::stats::process;
@@ -25,11 +25,11 @@ const OF_KEYS: [&str; 10] = [
     "big-keys",
 ];
 
-impl Statistics {
+impl Report {
     /// Returns the report of a server. Statistics of its keys are only included if this form needs them. On a node,
     /// this locks one shard after another, each only briefly, but waits while a script has them locked.
     pub(crate) fn of(server: &Server, form: &Form) -> Self {
-        let mut report = Statistics::without_keys(server);
+        let mut report = Report::without_keys(server);
         if let Some(store) = server.store.as_ref().filter(|_| form.wants(&OF_KEYS)) {
             let budget = &store.budget;
             let mut keyspace = store.lock_none(0, server.now_us() / 1000);
@@ -89,7 +89,7 @@ impl Statistics {
             .collect();
         let sum_us = commands.iter().map(|command| command.latency.sum_us).sum();
         let lost_in_moves = server.cluster_handle().map_or(0, |cluster| cluster.imports.lost());
-        Statistics {
+        Report {
             server: answering(server),
             cluster: server.cluster_handle().map(|cluster| cluster.service_report()),
             traffic: traffic(server),
@@ -97,7 +97,7 @@ impl Statistics {
             latency: Latency { sum_us, ..Latency::new(server.stats.latency(), 0) },
             commands,
             errors: server.stats.errors(),
-            ..Statistics::default()
+            ..Report::default()
         }
     }
 }
@@ -185,7 +185,7 @@ mod tests {
             Server::new(Role::Node, Config::default(), Some(store), 1, crate::command::entries());
         let counted = |sections: &[&[u8]]| {
             let form = Form::parse(ArgsBuf::build(sections).args(), 0).unwrap();
-            let report = Statistics::of(&server, &form);
+            let report = Report::of(&server, &form);
             (report.cache.keys, report.prefixes.list.len(), report.types.len())
         };
         assert_eq!(counted(&[]), (1, 1, 1));

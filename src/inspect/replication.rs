@@ -14,7 +14,7 @@ const NO_BACKLOG: &str = "master_replid2:000000000000000000000000000000000000000
 pub(crate) fn is_standby(server: &Server) -> bool {
     server.member().is_some_and(|cluster| {
         let has_flag = server.config.number_of(Setting::Standby) != 0;
-        cluster.cluster_view().table.is_standby(cluster.id, &cluster.address, has_flag)
+        cluster.view().table.is_standby(cluster.id, &cluster.address, has_flag)
     })
 }
 
@@ -32,7 +32,7 @@ impl Pairing {
     pub(crate) fn of(server: &Server) -> Self {
         let is_standby = is_standby(server);
         let status = server.node().map(|node| node.replication.status()).unwrap_or_default();
-        let view = server.member().map(|cluster| (cluster.id, cluster.cluster_view()));
+        let view = server.member().map(|cluster| (cluster.id, cluster.view()));
         let pair = view.as_ref().and_then(|(id, view)| match is_standby {
             true => view.table.stream_to(*id),
             false => view.table.stream_from(*id).map(|stream| (&stream.standby, stream)),

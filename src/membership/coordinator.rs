@@ -26,9 +26,8 @@ use super::tasks::{JoinHandle, sleep, timeout};
 use super::wire::{Answer, Origin, Request};
 use crate::cluster::commit::Inquiry;
 use crate::cluster::{
-    ClusterHandle, ClusterTable, ClusterView, Epoch, Errand, Follower, Grant, Heartbeat, Identity,
-    LostKeys, Monitor, NodeId, Order, PendingOrders, Ports, Role, Route, Situation, SlotTable,
-    Status, now_ms,
+    ClusterHandle, Epoch, Errand, Follower, Grant, Heartbeat, Identity, LostKeys, Monitor, NodeId,
+    Order, PendingOrders, Ports, Role, Route, Situation, SlotTable, Status, Table, View, now_ms,
 };
 use crate::server::Server;
 use authority::{AuthorityState, written};
@@ -105,7 +104,7 @@ impl<N: Connections> Driver<N> {
         cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         settings: Settings,
-        table: ClusterTable,
+        table: Table,
         group: Option<Group>,
         replica: Replica,
     ) -> Self {
@@ -332,8 +331,7 @@ impl<N: Connections> Driver<N> {
                 self.check_origin(now, &origin);
                 self.step_down_if_superseded(&origin);
                 // A former leader has the cluster's id in its log. It must not wait for a disk that may hang.
-                let has_cluster =
-                    self.follower.cluster_table().cluster.is_some() && self.is_in_group();
+                let has_cluster = self.follower.table().cluster.is_some() && self.is_in_group();
                 if !self.take_offer(id, &grant, &origin.offer)
                     || !(self.enrolment.admits(&grant) || has_cluster)
                 {
@@ -388,8 +386,8 @@ impl<N: Connections> Driver<N> {
                 }
                 if self.follower.closed(now_ms(), id) {
                     let is_expected =
-                        self.follower.cluster_table().is_parked() || self.stop.next_ms.is_some();
-                    if !is_expected && self.follower.cluster_table().is_protected(id) {
+                        self.follower.table().is_parked() || self.stop.next_ms.is_some();
+                    if !is_expected && self.follower.table().is_protected(id) {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys wait for its standby");
                     } else if !is_expected {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys fail");
@@ -513,14 +511,14 @@ impl<N: Connections> Driver<N> {
 
     fn granted(&mut self, grant: &Grant) {
         self.monitor.note_news();
-        let before = self.follower.cluster_table().epoch;
+        let before = self.follower.table().epoch;
         let is_news = self.follower.grant(now_ms(), grant);
-        self.losses.note(self.follower.cluster_table());
+        self.losses.note(self.follower.table());
         self.belong();
         if is_news || self.has_unpublished_voters() {
             self.publish();
         }
-        let epoch = self.follower.cluster_table().epoch;
+        let epoch = self.follower.table().epoch;
         if before != epoch {
             tracing::debug!(epoch, before, "another slot table");
         }
@@ -539,7 +537,7 @@ impl<N: Connections> Driver<N> {
     /// Tells the network the cluster of this coordinator: that of its slot table.
     fn belong(&mut self) {
         let own = self.decides.as_ref().and_then(|decides| decides.authority.cluster());
-        self.network.belong(own.or(self.follower.cluster_table().cluster));
+        self.network.belong(own.or(self.follower.table().cluster));
     }
 
     /// Checks whether this coordinator serves, and publishes the result.
@@ -547,13 +545,12 @@ impl<N: Connections> Driver<N> {
         let (now, follower) = (now_ms(), &self.follower);
         let (status, decides, cluster) = (&self.status, &self.decides, &self.cluster);
         let change = self.monitor.check(now, || {
-            let table = follower.cluster_table();
+            let table = follower.table();
             let starts_ms =
                 status.as_ref().map_or(0, |(status, at_ms)| at_ms + status.starts_in_ms);
             Situation {
                 owners: table.owners().map(|node| (node.id, follower.is_down(node.id))).collect(),
-                has_nodes: !table.members.is_empty()
-                    || !cluster.cluster_view().down_nodes(now).is_empty(),
+                has_nodes: !table.members.is_empty() || !cluster.view().down_nodes(now).is_empty(),
                 refuses: decides
                     .as_ref()
                     .is_some_and(|decides| decides.authority.refused().is_some()),
@@ -573,7 +570,7 @@ impl<N: Connections> Driver<N> {
 
     /// Tells requests whether to wait for an election, and the network whether this coordinator may win one.
     fn check_quorum(&mut self, now: u64) {
-        let view = self.cluster.cluster_view();
+        let view = self.cluster.view();
         let lacks_majority = view.status.as_ref().is_some_and(|status| status.rescue().is_some());
         let lacks_quorum = lacks_majority || self.monitor.service().has_lost_authority(now);
         self.cluster.lacks_quorum.store(lacks_quorum, Relaxed);
@@ -592,7 +589,7 @@ impl<N: Connections> Driver<N> {
 
     /// Returns whether there is a voter without a connection to this coordinator.
     fn misses_voter(&self) -> bool {
-        let view = self.cluster.cluster_view();
+        let view = self.cluster.view();
         let group = view.status.as_ref().and_then(|status| status.group.as_ref());
         let mut voters = group.into_iter().flat_map(|group| &group.voters);
         voters.any(|voter| voter.member != self.cluster.id && !self.network.reaches(voter.member))
@@ -604,13 +601,13 @@ impl<N: Connections> Driver<N> {
         let status = self.status_now();
         let follower = &self.follower;
         if let Some(status) = &status {
-            self.sightings.follow(now_ms(), status, follower.cluster_table());
+            self.sightings.follow(now_ms(), status, follower.table());
         }
         let table = match follower.awaits_table() {
             _ if self.founding.is_second => SlotTable::nothing(),
             true => SlotTable::awaited(),
             false => SlotTable::of_table(
-                follower.cluster_table(),
+                follower.table(),
                 |id| follower.is_down(id),
                 |slot| if self.is_stranded { Route::Down } else { follower.route(slot) },
             ),
@@ -622,15 +619,15 @@ impl<N: Connections> Driver<N> {
             }
             is_new
         });
-        let members = follower.cluster_table().members.values();
-        let view = Arc::new(ClusterView {
-            table: follower.cluster_table().clone(),
+        let members = follower.table().members.values();
+        let view = Arc::new(View {
+            table: follower.table().clone(),
             down: members.map(|member| member.id).filter(|&id| follower.is_down(id)).collect(),
             status,
             at_ms: now_ms(),
         });
         self.cluster.set_profiles(self.network.profiles());
-        self.cluster.outages.compare(&self.cluster.cluster_view(), &view);
+        self.cluster.outages.compare(&self.cluster.view(), &view);
         self.cluster.publish_view(view.clone());
         if let Some(status) = &view.status {
             self.cluster.leavers.lock().forget(status);
@@ -641,7 +638,7 @@ impl<N: Connections> Driver<N> {
         match order {
             Order::Leave(id) => self.network.ask(id, Request::Leave),
             Order::Rebalance(force) => {
-                let nodes = self.follower.cluster_table().members.values();
+                let nodes = self.follower.table().members.values();
                 nodes.for_each(|node| self.network.ask(node.id, Request::Rebalance(force)));
             }
             Order::Voters(order) => {

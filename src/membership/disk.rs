@@ -9,7 +9,7 @@ pub(super) use crate::filesystem::deferred::replace;
 use super::tasks::spawn_blocking;
 use super::wire::node_id;
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{ClusterId, ClusterTable, NodeId};
+use crate::cluster::{ClusterId, NodeId, Table};
 use crate::filesystem::{Draft, create_directory, open_lock, sync_directory};
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
@@ -143,7 +143,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
-    pub(crate) fn read_table(&self) -> Result<Option<ClusterTable>> {
+    pub(crate) fn read_table(&self) -> Result<Option<Table>> {
         if self.is_superseded()? { Ok(None) } else { self.read(TABLE, TABLE_HELP) }
     }
 
@@ -173,7 +173,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The file may contain either table.
-    pub(crate) fn store_table(&self, table: &ClusterTable) -> Result<()> {
+    pub(crate) fn store_table(&self, table: &Table) -> Result<()> {
         self.write(TABLE, table)
     }
 
@@ -182,7 +182,7 @@ impl DataDir {
     ///
     /// # Errors
     /// It cannot be written.
-    pub(super) fn check_table(&self, table: &ClusterTable) -> Result<()> {
+    pub(super) fn check_table(&self, table: &Table) -> Result<()> {
         let (path, bytes) = (self.path.join(TABLE), format::encode(table)?);
         draft(&path, &bytes).map(drop).with_context(|| not_written(&path))
     }
@@ -367,7 +367,7 @@ mod tests {
         let (id, incarnation) =
             (first.identity().unwrap().public(), first.next_incarnation().unwrap());
         assert!(first.read_table().unwrap().is_none() && first.coordinators().unwrap().is_empty());
-        let table = ClusterTable { epoch: 7, ..ClusterTable::default() };
+        let table = Table { epoch: 7, ..Table::default() };
         first.store_table(&table).unwrap();
         first.write_coordinators(&["h:1".to_owned()]);
         drop(first);
@@ -423,7 +423,7 @@ mod tests {
         let write_all = || {
             data.identity().unwrap();
             data.next_incarnation().unwrap();
-            data.store_table(&ClusterTable { epoch: 7, ..ClusterTable::default() }).unwrap();
+            data.store_table(&Table { epoch: 7, ..Table::default() }).unwrap();
             data.write_coordinators(&["h:1".to_owned()]);
             data.join(&["h:1".to_owned()], true).unwrap();
         };
@@ -453,7 +453,7 @@ mod tests {
     fn a_write_that_fails_leaves_the_file_and_no_other() {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
-        let table = ClusterTable { epoch: 7, ..ClusterTable::default() };
+        let table = Table { epoch: 7, ..Table::default() };
         data.store_table(&table).unwrap();
         // A file cannot replace a directory.
         let blocked = dir.path().join(COORDINATORS);
@@ -468,9 +468,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
         let data = DataDir::open(path.to_str().unwrap()).unwrap();
-        let table = ClusterTable { epoch: 7, ..ClusterTable::default() };
+        let table = Table { epoch: 7, ..Table::default() };
         data.store_table(&table).unwrap();
-        data.check_table(&ClusterTable::default()).unwrap();
+        data.check_table(&Table::default()).unwrap();
         assert!(!path.join("table.new").exists());
         assert_eq!(data.read_table().unwrap(), Some(table.clone()));
         std::fs::rename(&path, dir.path().join("away")).unwrap();

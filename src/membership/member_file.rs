@@ -58,7 +58,7 @@ impl Unusable {
     /// Returns whether the slot table counts on the file; `None` until the server's coordinator has a table.
     fn is_needed(&self, server: &Server) -> Option<bool> {
         let (own, view) =
-            (server.member()?, server.process.coordinator()?.cluster_handle()?.cluster_view());
+            (server.member()?, server.process.coordinator()?.cluster_handle()?.view());
         let table = &view.table;
         let standbys = table.streams().filter(|(_, it)| it.is_in_sync).map(|(_, it)| &it.standby);
         let writer = table.members.values().chain(standbys).find(|it| it.id == self.writer);

@@ -2,7 +2,7 @@
 //! coordinator logs nodes that are lost.
 
 use crate::cluster::failover::tenures::Tenure;
-use crate::cluster::{ClusterTable, Epoch, Loss, Member, NodeId, Peer, Role, SLOTS, SlotSet};
+use crate::cluster::{Epoch, Loss, Member, NodeId, Peer, Role, SLOTS, SlotSet, Table};
 use std::collections::BTreeMap;
 
 /// Logs each lost node once, whether this coordinator learns of it as the authority or from the authority.
@@ -16,7 +16,7 @@ pub(super) struct LossLog {
 
 impl LossLog {
     /// Logs the losses since the last table. Those in the first one happened before this process was started.
-    pub(super) fn note(&mut self, table: &ClusterTable) {
+    pub(super) fn note(&mut self, table: &Table) {
         let is_new = |loss: &&Loss| self.epoch > 0 && loss.epoch > self.epoch;
         for Loss { id, address, slots, epoch } in table.losses.iter().filter(is_new) {
             // A slot without an owner may be on its way from or to that node.
@@ -34,7 +34,7 @@ impl LossLog {
     }
 
     /// Logs the members whose next process was admitted without their keys.
-    fn note_restarts(&mut self, table: &ClusterTable) {
+    fn note_restarts(&mut self, table: &Table) {
         let before = std::mem::take(&mut self.admitted);
         for (&number, Member { id, address, .. }) in &table.members {
             let Some(Tenure { since: epoch, heir_of, .. }) = table.tenure_of(*id) else { continue };
@@ -48,7 +48,7 @@ impl LossLog {
     }
 
     /// Does the same for the table of a new leader. Nobody may have seen it yet, even if this process has just started.
-    pub(super) fn inherit(&mut self, table: &ClusterTable) {
+    pub(super) fn inherit(&mut self, table: &Table) {
         if self.epoch == 0 {
             self.epoch = table.epoch.saturating_sub(1);
         }
@@ -58,7 +58,7 @@ impl LossLog {
 
 /// The last logged table, and the slots that have moved since the last log line about moves.
 pub(super) struct Narrator {
-    table: ClusterTable,
+    table: Table,
     moved: BTreeMap<NodeId, u32>,
     /// The last logged state of each coordinator.
     coordinators: BTreeMap<NodeId, Presence>,
@@ -73,7 +73,7 @@ enum Presence {
 
 impl Narrator {
     /// Starts with a table whose members need no log lines.
-    pub(super) fn new(table: ClusterTable) -> Self {
+    pub(super) fn new(table: Table) -> Self {
         Narrator { table, moved: BTreeMap::new(), coordinators: BTreeMap::new() }
     }
 
@@ -127,12 +127,12 @@ impl Narrator {
     }
 
     /// Returns whether this is another table than the last logged one.
-    pub(super) fn is_new(&self, table: &ClusterTable) -> bool {
+    pub(super) fn is_new(&self, table: &Table) -> bool {
         self.table.epoch != table.epoch
     }
 
     /// Logs what the next table changes about standbys.
-    fn note_pairs(&mut self, table: &ClusterTable) {
+    fn note_pairs(&mut self, table: &Table) {
         let epoch = table.epoch;
         for (&number, member) in &table.members {
             let node = &member.address;
@@ -163,7 +163,7 @@ impl Narrator {
     }
 
     /// Logs the changes that the next table makes, except for lost nodes.
-    pub(super) fn note(&mut self, table: ClusterTable) {
+    pub(super) fn note(&mut self, table: Table) {
         let epoch = table.epoch;
         self.note_pairs(&table);
         for Member { id, address, capacity } in table.members.values() {
@@ -183,7 +183,7 @@ impl Narrator {
             self.table = table;
             return tracing::info!(epoch, "the nodes have their slots again");
         }
-        let owner = |table: &ClusterTable, slot| table.owner(slot).map(|member| member.id);
+        let owner = |table: &Table, slot| table.owner(slot).map(|member| member.id);
         let mut is_whole = !table.members.is_empty();
         for slot in 0..SLOTS as u16 {
             match owner(&table, slot) {

@@ -355,16 +355,16 @@ impl Driver {
             return Vec::new();
         }
         self.lease.set_wanted(origin.wants_file);
-        let was_member = self.lease.cluster_table().member(self.cluster.id).is_some();
-        let epoch = self.lease.cluster_table().epoch;
+        let was_member = self.lease.table().member(self.cluster.id).is_some();
+        let epoch = self.lease.table().epoch;
         let mut actions = self.lease.grant(now, grant);
         if is_new {
             actions.extend(self.lease.news(now, 0));
         }
         if self.life.is_handing_over()
             && was_member
-            && self.lease.cluster_table().member(self.cluster.id).is_none()
-            && self.lease.cluster_table().successor(self.cluster.id, epoch).is_none()
+            && self.lease.table().member(self.cluster.id).is_none()
+            && self.lease.table().successor(self.cluster.id, epoch).is_none()
         {
             // It has slots left if it was silent for so long that it counted as lost.
             self.copier.abandon(self.remaining_slots());
@@ -372,7 +372,7 @@ impl Driver {
         }
         self.check_level();
         self.follow_duty();
-        self.network.belong(self.lease.cluster_table().cluster);
+        self.network.belong(self.lease.table().cluster);
         prolong(now, &self.published, &self.steps, self.lease.fence());
         actions
     }
@@ -385,7 +385,7 @@ impl Driver {
 
     /// Ends a node whose log could never be loaded.
     fn check_level(&self) {
-        let (server, table) = (&self.server, self.lease.cluster_table());
+        let (server, table) = (&self.server, self.lease.table());
         let is_old = table.epoch > 0
             && !table.has_tenures()
             && !server.metadata.supports(Feature::AppendOnlyFiles);
@@ -421,17 +421,16 @@ impl Driver {
                     if self.parking.is_loading() {
                         // The authority waits for this node until it confirms the table.
                         heartbeat.epoch = 0;
-                    } else if self.recovery.delays_fence && self.lease.cluster_table().is_parked() {
+                    } else if self.recovery.delays_fence && self.lease.table().is_parked() {
                         // No other node gets parked slots, and a dead party is removed only after they are given back.
-                        heartbeat.epoch = self.lease.cluster_table().epoch;
+                        heartbeat.epoch = self.lease.table().epoch;
                     }
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = self.surplus.capacity(&self.node);
                     let mut profile = profile(&self.node, self.transfers.clone());
                     profile.pairing = self.lease.report();
                     self.network.profile = Some(profile);
-                    self.network.awaited_epoch =
-                        self.lease.cluster_table().awaited_epoch(self.cluster.id);
+                    self.network.awaited_epoch = self.lease.table().awaited_epoch(self.cluster.id);
                     self.network.set_holding(self.holding());
                     if !self.file.keeps_node_out() {
                         self.network.ask_coordinators(&Request::Heartbeat(heartbeat));
@@ -446,14 +445,14 @@ impl Driver {
                 }
                 NodeAction::Copy(moves) => self.steps.push_back(Step::Copy(moves)),
                 NodeAction::HandOver(taken) => {
-                    self.parking.note_taken(self.lease.cluster_table());
+                    self.parking.note_taken(self.lease.table());
                     self.steps.extend([Step::Replicate, Step::HandOver(taken)]);
                 }
                 NodeAction::Settle(epoch, runs) => {
                     self.steps.extend([Step::Replicate, Step::Settle(epoch, runs)]);
                 }
                 // It began to leave just as its slots were parked.
-                NodeAction::Left if self.lease.cluster_table().is_parked() => {}
+                NodeAction::Left if self.lease.table().is_parked() => {}
                 NodeAction::Left => self.life.release(now_ms()),
             }
         }
@@ -480,7 +479,7 @@ impl Driver {
             }
             return self.hide();
         }
-        self.parking.advance(self.lease.cluster_table());
+        self.parking.advance(self.lease.table());
         self.advance_pairing();
         if self.parking.is_loading() || self.pairing.is_taking_over(&self.node) {
             return self.hide();
@@ -512,18 +511,18 @@ impl Driver {
                 Step::HandOver(_) if self.life.is_committing() => break,
                 // The keys have been counted as lost.
                 Step::Copy(_) | Step::HandOver(_) if self.life.has_given_up() => {}
-                Step::Copy(moves) => self.copier.set_moves(moves, self.lease.cluster_table()),
+                Step::Copy(moves) => self.copier.set_moves(moves, self.lease.table()),
                 Step::HandOver(taken) if self.parking.is_for(taken) => {
                     self.dirty = self.dirty.without(&self.parking.keep(taken));
-                    self.parking.advance(self.lease.cluster_table());
+                    self.parking.advance(self.lease.table());
                 }
                 Step::HandOver(taken)
                     if !self.copier.is_handing_over()
-                        && self.recovery.forfeits(taken, self.lease.cluster_table()) => {}
+                        && self.recovery.forfeits(taken, self.lease.table()) => {}
                 Step::HandOver(taken) => {
-                    self.copier.follow_table(taken, self.lease.cluster_table());
-                    self.copier.give_up_lost(self.lease.cluster_table());
-                    if self.lease.cluster_table().has_tenures() {
+                    self.copier.follow_table(taken, self.lease.table());
+                    self.copier.give_up_lost(self.lease.table());
+                    if self.lease.table().has_tenures() {
                         self.copier.withhold(&self.down, || self.node.ledger.pinned(false));
                     }
                     if self.copier.hand_over(taken, now) {
@@ -574,7 +573,7 @@ impl Driver {
         self.act(actions);
         let is_busy = self.file.is_busy()
             || !(self.dirty.is_empty() && self.closing.is_empty() && self.steps.is_empty());
-        self.surplus.check(now, &self.node, self.cluster.id, self.lease.cluster_table(), is_busy);
+        self.surplus.check(now, &self.node, self.cluster.id, self.lease.table(), is_busy);
         // CONFIG SET may have changed it.
         let actions = self.lease.resize(now, self.surplus.capacity(&self.node));
         self.act(actions);
@@ -675,7 +674,7 @@ impl Driver {
 
     /// Admits connections that copy keys to this node, and gives up copies that will never be completed.
     fn check_imports(&mut self) {
-        let (imports, table) = (&self.cluster.imports, self.lease.cluster_table());
+        let (imports, table) = (&self.cluster.imports, self.lease.table());
         let own = table.number(self.cluster.id);
         let is_there = |client: u64| self.server.clients.find(client).is_some();
         self.dirty.add(&imports.abandon(is_there, own, table));
@@ -714,13 +713,13 @@ impl Driver {
             publish_service(&self.cluster, &self.monitor, change);
             publish_versions(&self.cluster, self.network.spoken());
         }
-        let table = self.lease.cluster_table();
-        let before = self.cluster.cluster_view();
+        let table = self.lease.table();
+        let before = self.cluster.view();
         // A new incarnation begins without a table.
         if [0, before.table.epoch].contains(&table.epoch) {
             return;
         }
-        let share = |table: &crate::cluster::ClusterTable| {
+        let share = |table: &crate::cluster::Table| {
             let mut slots = SlotSet::default();
             if let Some(number) = table.number(self.cluster.id) {
                 table.owned_by(number).for_each(|(run, _)| slots.insert(run));

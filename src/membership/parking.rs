@@ -2,7 +2,7 @@
 //! they no longer are. `cluster/parked.rs` has the rule.
 
 use crate::cluster::stop::Readiness;
-use crate::cluster::{Claim, ClusterHandle, ClusterTable, SlotSet};
+use crate::cluster::{Claim, ClusterHandle, SlotSet, Table};
 use crate::membership::member_file::{await_flushes, count_keys};
 use crate::migration::transfer::Taken;
 use crate::persistence;
@@ -80,7 +80,7 @@ impl Parking {
     }
 
     /// Returns whether the process can end without losing a key.
-    pub(crate) fn is_saved(&self, table: &ClusterTable) -> bool {
+    pub(crate) fn is_saved(&self, table: &Table) -> bool {
         match self.file {
             File::Found(_) if table.epoch == 0 => true,
             File::Found(claim) | File::Loading(claim) | File::Saved(claim) => {
@@ -91,12 +91,12 @@ impl Parking {
     }
 
     /// Returns whether parked keys are only in memory.
-    pub(crate) fn has_unsaved(&self, table: &ClusterTable) -> bool {
+    pub(crate) fn has_unsaved(&self, table: &Table) -> bool {
         self.served.is_some_and(|claim| claim.epoch == table.epoch) && !self.is_saved(table)
     }
 
     /// Notes a table that takes slots from this node.
-    pub(crate) fn note_taken(&mut self, table: &ClusterTable) {
+    pub(crate) fn note_taken(&mut self, table: &Table) {
         if let Some(claim) = Claim::of(table, self.cluster.id) {
             (self.served, self.is_due, self.failure) = (Some(claim), false, None);
         }
@@ -117,7 +117,7 @@ impl Parking {
     }
 
     /// Begins what the newest table calls for.
-    pub(crate) fn advance(&mut self, table: &ClusterTable) {
+    pub(crate) fn advance(&mut self, table: &Table) {
         if table.epoch == 0 {
             return;
         }
@@ -188,7 +188,7 @@ impl Parking {
     }
 
     /// Returns the answer to an authority that leads a stop.
-    pub(crate) fn readiness(&self, table: &ClusterTable) -> Readiness {
+    pub(crate) fn readiness(&self, table: &Table) -> Readiness {
         let (valid, is_saved) = (Claim::of(table, self.cluster.id), self.is_saved(table));
         let failure = match &self.failure {
             Some((claim, error)) if Some(*claim) == valid => Some(error.clone()),

@@ -1,7 +1,7 @@
 //! Resolves the names that members announce before they are needed. A node may first connect to another one when it
 //! leaves, and DNS may be down by then.
 
-use crate::cluster::{ClusterView, MemberState};
+use crate::cluster::{MemberState, View};
 use crate::net::names;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const REFRESH: Duration = Duration::from_secs(30);
 const CHECK: Duration = Duration::from_secs(5);
 
 /// Keeps the addresses of all members of the view fresh.
-pub(super) async fn run(mut views: Receiver<Arc<ClusterView>>) {
+pub(super) async fn run(mut views: Receiver<Arc<View>>) {
     loop {
         let known = addresses(&views.borrow_and_update());
         known.iter().for_each(|name| names::refresh(name, REFRESH));
@@ -30,7 +30,7 @@ pub(super) async fn run(mut views: Receiver<Arc<ClusterView>>) {
     }
 }
 
-fn addresses(view: &ClusterView) -> BTreeSet<String> {
+fn addresses(view: &View) -> BTreeSet<String> {
     let members = view.status.iter().flat_map(|status| &status.members);
     let up = members.filter(|one| one.state != MemberState::Down).map(|one| &one.address);
     view.table.members.values().map(|node| &node.address).chain(up).cloned().collect()

@@ -39,9 +39,7 @@ use super::network::connections::Channel;
 use super::tasks::spawn;
 use super::wire::{Answer, Frame};
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{
-    ClusterId, ClusterTable, GroupRule, Mark, NodeId, Voter, VoterId, holds, now_ms,
-};
+use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, Voter, VoterId, holds, now_ms};
 use anyhow::Result;
 use directory::{Opened, VoterDir};
 use log::Log;
@@ -83,7 +81,7 @@ pub(super) enum Event {
     /// Send this answer.
     Answer(Channel, Answer),
     /// This coordinator is the leader, with the last committed table. `None`: it no longer is.
-    Leads(Leader, Option<Arc<ClusterTable>>),
+    Leads(Leader, Option<Arc<Table>>),
     /// The result of the confirmation with this number.
     Confirmed(Leader, u64, bool),
     /// Whether the proposed table was committed.
@@ -108,7 +106,7 @@ enum TaskEvent {
 struct Running {
     raft: Raft,
     log: Log,
-    tables: watch::Receiver<Arc<ClusterTable>>,
+    tables: watch::Receiver<Arc<Table>>,
     metadata: watch::Receiver<Arc<Metadata>>,
     metrics: watch::Receiver<RaftServerMetrics<VoterId, VoterAddress>>,
 }
@@ -197,7 +195,7 @@ impl Group {
     pub(super) fn found(
         &mut self,
         data: &DataDir,
-        table: &ClusterTable,
+        table: &Table,
         metadata: &Metadata,
     ) -> Result<()> {
         self.directory.found(self.endpoint.clone(), table, metadata)?;

@@ -3,8 +3,8 @@
 
 use crate::cluster::stop::Phase;
 use crate::cluster::{
-    Change, ClusterHandle, ClusterTable, Monitor, NegotiatedVersions, NodeId, Profile, SlotSet,
-    Transfers, slot_of,
+    Change, ClusterHandle, Monitor, NegotiatedVersions, NodeId, Profile, SlotSet, Table, Transfers,
+    slot_of,
 };
 use crate::config::{Setting, format_size};
 use crate::logging::{is_exiting, is_starting};
@@ -113,7 +113,7 @@ pub(super) fn profile(node: &NodeHandle, transfers: Transfers) -> Profile {
 }
 
 /// Explains why this node gets most of the slots, if other nodes offer much less memory than its default.
-pub(super) fn warn_of_default(table: &ClusterTable, id: NodeId, slots: u16, why: &str) {
+pub(super) fn warn_of_default(table: &Table, id: NodeId, slots: u16, why: &str) {
     let (own, others): (Vec<_>, Vec<_>) =
         table.members.values().partition(|member| member.id == id);
     let own = own.first().map_or(0, |member| member.capacity);

@@ -449,7 +449,7 @@ pub(super) fn is_credible(peer: &PeerId, heartbeat: &Heartbeat) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{ClusterTable, Role};
+    use crate::cluster::{Role, Table};
     use serde_json::{Value, from_value, json, to_value};
 
     fn heartbeat() -> Heartbeat {
@@ -516,7 +516,7 @@ mod tests {
             add_field(&mut value);
             assert_eq!(from_value::<SentRequest>(value.clone()).unwrap(), sent, "{value}");
         }
-        let update = Some(ClusterTable::default().update_since(0));
+        let update = Some(Table::default().update_since(0));
         let grant = Grant {
             incarnation: 1,
             sent_ms: 2,

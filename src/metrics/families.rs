@@ -11,7 +11,7 @@ use super::histogram::Histogram;
 use super::labels::{self, Names};
 use crate::cluster::Warning;
 use crate::report::{
-    Ages, Disk, Exempt, IndexReport, PrefixReport, Savings, Standbys, Statistics, Transactions,
+    Ages, Disk, Exempt, IndexReport, PrefixReport, Report, Savings, Standbys, Transactions,
     TypeReport,
 };
 use crate::state::{LogStatus, SaveStatus};
@@ -79,7 +79,7 @@ pub(super) struct Scrape {
 /// What one member exports.
 #[derive(Debug, Default)]
 pub(super) struct Figures {
-    pub(super) report: Statistics,
+    pub(super) report: Report,
     /// Whether the report includes statistics of a node's keys.
     pub(super) has_keys: bool,
     /// The memory of a standby whose keys are left out.
@@ -529,7 +529,7 @@ impl Families {
         self.one(("larder_snapshot_size", Some(Unit::Bytes), help), gauge(saved.bytes));
     }
 
-    fn server(&mut self, report: &Statistics) {
+    fn server(&mut self, report: &Report) {
         let server = &report.server;
         let labels = vec![("role", server.role.as_str()), ("version", server.version.as_str())];
         self.each(
@@ -540,7 +540,7 @@ impl Families {
         self.one(about, gauge(server.uptime_s));
     }
 
-    fn traffic(&mut self, report: &Statistics) {
+    fn traffic(&mut self, report: &Report) {
         let traffic = &report.traffic;
         let role = || vec![("role", report.server.role.as_str())];
         let bytes = Some(Unit::Bytes);
@@ -589,7 +589,7 @@ impl Families {
         );
     }
 
-    fn cache(&mut self, report: &Statistics) {
+    fn cache(&mut self, report: &Report) {
         let cache = &report.cache;
         for (name, unit, help, value) in [
             ("larder_keys", None, "Keys in all databases", cache.keys),
@@ -670,7 +670,7 @@ impl Families {
         );
     }
 
-    fn curve(&mut self, report: &Statistics) {
+    fn curve(&mut self, report: &Report) {
         let points = report.curve.points.iter();
         let points: Vec<_> =
             points.map(|point| (format!("{}x", point.times), point.hit_ratio)).collect();
@@ -684,7 +684,7 @@ impl Families {
     }
 
     /// Writes the shares of the hottest and the biggest key. Their names would create ever new time series.
-    fn extremes(&mut self, report: &Statistics) {
+    fn extremes(&mut self, report: &Report) {
         let share = report.hot_keys.first().map_or(0.0, |key| key.share);
         let help = "Share of the hottest key in recent accesses";
         self.one(("larder_hottest_key_share", None, help), ConstGauge::new(share));
@@ -694,7 +694,7 @@ impl Families {
     }
 
     /// Writes the standard process metrics of Prometheus. The servers of `larder up` share a process.
-    fn process(&mut self, report: &Statistics) {
+    fn process(&mut self, report: &Report) {
         let server = &report.server;
         let cpu_s = server.cpu_user_s + server.cpu_system_s;
         let (bytes, seconds) = (Some(Unit::Bytes), Some(Unit::Seconds));
@@ -721,11 +721,11 @@ mod tests {
     use std::collections::BTreeSet;
 
     /// Returns a report with data in all sections.
-    fn report(role: Role) -> Statistics {
+    fn report(role: Role) -> Report {
         let mut histogram = Snapshot::default();
         [900, 1_100, 5_000_000, 30_000_000_000].iter().for_each(|&ns| histogram.record(ns));
         let latency = Latency::new(histogram, 35_000_002_000);
-        let mut report = Statistics::default();
+        let mut report = Report::default();
         report.server.role = role.name().to_owned();
         report.commands = vec![CommandReport {
             name: "config|get".to_owned(),

@@ -3,8 +3,8 @@
 
 use super::problems::{Problem, Symptoms};
 use super::slow;
-use crate::cluster::{ClusterTable, Description, Machine};
-use crate::report::{Interval, Statistics};
+use crate::cluster::{Machine, Overview, Table};
+use crate::report::{Interval, Report};
 use anyhow::{Result, anyhow};
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -20,8 +20,8 @@ const GAP: Duration = Duration::from_secs(75);
 #[derive(Serialize)]
 pub(super) struct Sample {
     pub(super) problems: Vec<Problem>,
-    pub(super) report: Statistics,
-    pub(super) cluster: Option<Description>,
+    pub(super) report: Report,
+    pub(super) cluster: Option<Overview>,
     pub(super) machines: Vec<Machine>,
     pub(super) slots: Vec<Run>,
     pub(super) slow: slow::Log,
@@ -35,7 +35,7 @@ pub(super) struct Run {
     owner: Option<String>,
 }
 
-pub(super) fn runs(table: &ClusterTable) -> Vec<Run> {
+pub(super) fn runs(table: &Table) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     for (slots, _) in table.slots.iter() {
         let owner = table.owner(slots.start).map(|owner| owner.address.to_string());
@@ -64,7 +64,7 @@ struct Point {
 
 impl Point {
     fn of(interval: &Interval) -> Self {
-        let Statistics { traffic, cache, latency, errors, .. } = &interval.report;
+        let Report { traffic, cache, latency, errors, .. } = &interval.report;
         let reads = cache.hits.saturating_add(cache.misses);
         Point {
             requests: Some(interval.rate(traffic.commands)),
@@ -100,7 +100,7 @@ impl Live {
     }
 
     /// Adds the point for the report of the next sample.
-    pub(super) fn chart(&mut self, report: &Statistics, at: Instant, at_ms: u64) {
+    pub(super) fn chart(&mut self, report: &Report, at: Instant, at_ms: u64) {
         let passed = self.charted.replace(at).map(|before| at - before).filter(|&it| it < GAP);
         let interval = self.sample().ok().zip(passed).and_then(|(before, passed)| {
             Interval::between(report, &before.report, passed.as_secs_f64())

@@ -1,8 +1,8 @@
 //! The problems at the top of the page: those of the health check, the cluster's status and MEMORY DOCTOR, and what the
 //! report shows of nodes and refused clients.
 
-use crate::cluster::{ClusterTable, Description};
-use crate::report::{NodeReport, Statistics};
+use crate::cluster::{Overview, Table};
+use crate::report::{NodeReport, Report};
 use redis_protocol::resp2::types::OwnedFrame;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ impl Symptoms {
     }
 
     /// Takes a report whose counters are those of an interval.
-    pub(super) fn note_interval(&mut self, report: &Statistics) {
+    pub(super) fn note_interval(&mut self, report: &Report) {
         if report.errors.contains_key("OOM") {
             let text = if report.exempt.is_nearly_full() { AT_CEILING } else { NO_MEMORY };
             self.refusals.insert(text, Instant::now());
@@ -83,9 +83,9 @@ fn diagnoses(text: &str) -> Vec<String> {
 /// Returns all problems, the severe ones first. The first argument is the result of the health check.
 pub(super) fn list(
     (is_healthy, findings): (bool, Vec<String>),
-    full: &Statistics,
-    cluster: Option<&Description>,
-    table: Option<&ClusterTable>,
+    full: &Report,
+    cluster: Option<&Overview>,
+    table: Option<&Table>,
     symptoms: &Symptoms,
 ) -> Vec<Problem> {
     let mut all: Vec<Problem> = Vec::new();
@@ -144,7 +144,7 @@ pub(super) fn list(
     all
 }
 
-fn of_node(node: &NodeReport, cluster: Option<(&Description, &ClusterTable)>) -> Option<String> {
+fn of_node(node: &NodeReport, cluster: Option<(&Overview, &Table)>) -> Option<String> {
     let addr = &node.addr;
     if node.up {
         return (!node.has_figures()).then(|| {
@@ -172,7 +172,7 @@ fn of_node(node: &NodeReport, cluster: Option<(&Description, &ClusterTable)>) ->
 }
 
 /// Describes what became of the keys of a node that is down. The table remembers only the latest events.
-fn fate_of_keys(addr: &str, cluster: &Description, table: &ClusterTable) -> String {
+fn fate_of_keys(addr: &str, cluster: &Overview, table: &Table) -> String {
     let members = || cluster.status.iter().flat_map(|status| &status.members);
     let takeovers = table.members.iter().filter_map(|(&number, heir)| {
         let takeover = table.takeovers(number).last()?;

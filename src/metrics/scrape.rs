@@ -7,21 +7,17 @@
 
 use super::families::{Figures, TableState};
 use crate::cluster::{SLOTS, Warning};
-use crate::report::{Pair, Standbys, Statistics, Transactions};
+use crate::report::{Pair, Report, Standbys, Transactions};
 use crate::server::{Role, Server};
 
 /// The path of the metrics of a whole server.
 pub(super) const SERVER: &str = "/metrics/server";
 
 /// Returns the figures of a member. Without a `report`, those about its keys or its nodes are left out.
-pub(super) fn figures(
-    member: &Server,
-    report: Option<Statistics>,
-    warnings: Vec<Warning>,
-) -> Figures {
+pub(super) fn figures(member: &Server, report: Option<Report>, warnings: Vec<Warning>) -> Figures {
     let node = member.node();
     let has_keys = report.is_some() && node.is_some();
-    let report = report.unwrap_or_else(|| Statistics::without_keys(member));
+    let report = report.unwrap_or_else(|| Report::without_keys(member));
     let cluster = member.cluster_handle().filter(|_| member.role != Role::Node);
     Figures {
         warnings,
@@ -44,7 +40,7 @@ pub(super) fn figures(
 
 /// Describes a cluster that has no standbys. Without these series, its dashboard would look like a failed scrape.
 pub(super) fn no_standbys(coordinator: &Server) -> Standbys {
-    let view = coordinator.cluster_handle().map(|cluster| cluster.cluster_view());
+    let view = coordinator.cluster_handle().map(|cluster| cluster.view());
     let owners = view.iter().flat_map(|view| view.table.members.values());
     Standbys {
         unprotected_slots: SLOTS as u64,
@@ -58,7 +54,7 @@ pub(super) fn no_standbys(coordinator: &Server) -> Standbys {
 /// Returns what a coordinator of a cluster knows of the slot table. `None` for all other members.
 fn table_state(member: &Server) -> Option<TableState> {
     let cluster = member.cluster_handle()?;
-    let view = cluster.cluster_view();
+    let view = cluster.view();
     let status = view.status.as_ref()?;
     Some(TableState {
         lost_keys: cluster.imports.lost(),

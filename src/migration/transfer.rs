@@ -252,7 +252,7 @@ impl Transfer {
 
     /// Returns the epoch that has admitted the next owner's process.
     fn admission(&self) -> Epoch {
-        self.cluster.cluster_view().table.admission_of(self.to)
+        self.cluster.view().table.admission_of(self.to)
     }
 
     /// Enables this node's keyspace notifications at the next owner, unless that has some of its own. Applications

@@ -130,7 +130,7 @@ impl Member {
         };
         let expects_lease = || self.server.expects_renewal(fence.until_ms());
         let expects_table = || {
-            let view = self.cluster.cluster_view();
+            let view = self.cluster.view();
             fence.epoch() > view.table.epoch || now_ms() < view.at_ms + TAKEOVER_MAX_MS
         };
         match error.kind() {
@@ -152,7 +152,7 @@ impl Member {
     /// Returns a slot that stands for all keys of this node's pair, if the node itself does not serve them: it is the
     /// standby, or in a takeover. Its own reply about all keys would be empty, or outdated.
     pub(super) fn slot_of_pair(&self) -> Option<u16> {
-        let (fence, view) = (self.cluster.fences.as_ref()?.current(), self.cluster.cluster_view());
+        let (fence, view) = (self.cluster.fences.as_ref()?.current(), self.cluster.view());
         let table = Some(&view.table).filter(|it| fence.slots().is_empty() && it.has_pairs())?;
         let owner = table.stream_to(self.cluster.id).map_or(self.cluster.id, |(owner, _)| owner.id);
         table.owned_by(table.number(owner)?).next().map(|(run, _)| run.start)
@@ -283,7 +283,7 @@ impl Member {
             }
         }
         let is_unpaired = || {
-            let (table, id) = (&self.cluster.cluster_view().table, self.cluster.id);
+            let (table, id) = (&self.cluster.view().table, self.cluster.id);
             is_standby(&self.server) && table.stream_to(id).is_none()
         };
         if session.reads_replicas && uses_all_keys(found) && is_unpaired() {
@@ -389,7 +389,7 @@ impl Member {
             (Refusal::NotMine(_), true) => return slot_is_moving(slot),
             (_, false) => {}
         }
-        let view = self.cluster.cluster_view();
+        let view = self.cluster.view();
         // A former primary loses its lease as it stops, and can still send its clients to the new one.
         let can_redirect = view.table.has_pairs()
             && !view.table.has_slots(self.cluster.id)

@@ -77,7 +77,7 @@ impl Relay {
         found: Found,
         args: Args<'_>,
     ) -> Option<u16> {
-        let (row, view) = (found.row, self.cluster.cluster_view());
+        let (row, view) = (found.row, self.cluster.view());
         let slot = match row.keys.first(args) {
             _ if row.route == Route::Channel => slot_of(args.at(1)),
             // Only a request with keys needs READONLY.

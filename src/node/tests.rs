@@ -8,7 +8,7 @@ mod redis;
 use super::Node;
 use crate::EVENTUALLY;
 use crate::cluster::{
-    Asked, ClusterHandle, ClusterTable, Fence, INTERNAL_USER, Member, NodeId, Secret, now_ms,
+    Asked, ClusterHandle, Fence, INTERNAL_USER, Member, NodeId, Secret, Table, now_ms,
 };
 use crate::config::{Config, PARAMS};
 use crate::server::{self, Listeners, Role, Running, Server};
@@ -71,7 +71,7 @@ impl Peer {
         self.cluster.fences.as_ref().unwrap().publish(&fence);
     }
 
-    fn tell(&self, table: &ClusterTable) {
+    fn tell(&self, table: &Table) {
         self.cluster.take_table(table, None);
     }
 
@@ -96,8 +96,8 @@ impl Drop for Peer {
     }
 }
 
-fn table(owners: &[(&Peer, Range<u16>)]) -> ClusterTable {
-    let mut table = ClusterTable { epoch: 7, ..ClusterTable::default() };
+fn table(owners: &[(&Peer, Range<u16>)]) -> Table {
+    let mut table = Table { epoch: 7, ..Table::default() };
     for (member, slots) in owners {
         let (id, address) = (member.cluster.id, member.cluster.address.clone());
         let number = table.admit(Member { id, address, capacity: 1 });

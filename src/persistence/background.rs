@@ -94,7 +94,7 @@ fn has_keys(node: &NodeHandle) -> bool {
 fn is_moving(server: &Server) -> bool {
     server.member().is_some_and(|cluster| {
         !cluster.imports.slots().is_empty()
-            || cluster.cluster_view().table.slots.iter().any(|(_, slot)| slot.owner.is_none())
+            || cluster.view().table.slots.iter().any(|(_, slot)| slot.owner.is_none())
     })
 }
 

@@ -8,7 +8,7 @@ use super::directory::{self, LATEST, is_log};
 use super::inspect::inspect;
 use super::note::Note;
 use crate::cluster::failover::tenures::Provenance;
-use crate::cluster::{ClusterTable, Epoch};
+use crate::cluster::{Epoch, Table};
 use crate::filesystem::{link_or_copy, uncache_path};
 use crate::state::NodeHandle;
 use anyhow::{Context, Result};
@@ -130,7 +130,7 @@ pub(super) fn make_way(directory: &Path, note: &[u8]) -> Result<()> {
 
 /// Returns whether an owner and its standby in sync both log all writes that a file has. A node that returns often
 /// gets the keys of another owner, so no file of its own would ever supersede its former log.
-fn is_logged_elsewhere(file: &Provenance, table: &ClusterTable) -> bool {
+fn is_logged_elsewhere(file: &Provenance, table: &Table) -> bool {
     let has_standby =
         table.stream(file.lineage.0).is_some_and(|it| it.is_in_sync && it.standby_logs);
     file.successor(table, file.node).is_some_and(|tenure| {
@@ -156,7 +156,7 @@ impl Known {
         let Some((directory, cluster)) = node.saves.directory().zip(node.server.member()) else {
             return;
         };
-        let view = cluster.cluster_view();
+        let view = cluster.view();
         match node.saves.newest.lock().take() {
             None if self.epoch == view.table.epoch => return,
             None => {}

@@ -12,7 +12,7 @@ use super::format::NewerFormat;
 use super::inspect::{Inspected, inspect, verify};
 use super::note::Note;
 use super::{kept, named, put_back, watermark};
-use crate::cluster::{ClusterTable, NodeId};
+use crate::cluster::{NodeId, Table};
 use crate::config::file::named_snapshot;
 use crate::slot::SlotSet;
 use anyhow::{Error, Result, anyhow, bail, ensure};
@@ -24,7 +24,7 @@ const QUARANTINED_SNAPSHOT: &str = "damaged.snapshot";
 
 /// What the data directories of a lone server say.
 pub(crate) struct Lone {
-    pub(crate) table: ClusterTable,
+    pub(crate) table: Table,
     pub(crate) nodes: Vec<NodeId>,
 }
 

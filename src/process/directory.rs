@@ -8,7 +8,7 @@ use super::memory;
 use super::options::{Options, Preset};
 use super::plan::{NODE_DIR, Plan, STANDBY_DIR};
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{ClusterTable, NodeId};
+use crate::cluster::{NodeId, Table};
 use crate::config::file::{FILE, Logins};
 use crate::config::{Misuse, find, format_size, parse_size};
 use crate::filesystem::{Draft, create_directory, deferred, reserve};
@@ -76,7 +76,7 @@ fn has_met_others(path: &str) -> Result<bool> {
     })
 }
 
-fn names_others(table: &ClusterTable, own: &[NodeId]) -> bool {
+fn names_others(table: &Table, own: &[NodeId]) -> bool {
     let standbys = table.streams().map(|(_, stream)| &stream.standby);
     table.members.values().chain(standbys).any(|it| !own.contains(&it.id))
 }

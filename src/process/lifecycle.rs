@@ -139,5 +139,5 @@ async fn nodes_ended(coordinator: &Server) {
 
 /// Returns whether a node that has ended has saved its keys, or had none of its own.
 fn has_kept_keys(node: &ClusterHandle) -> bool {
-    node.stop.has_saved.load(SeqCst) || node.cluster_view().table.number(node.id).is_none()
+    node.stop.has_saved.load(SeqCst) || node.view().table.number(node.id).is_none()
 }

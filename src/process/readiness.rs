@@ -3,7 +3,7 @@
 use super::options::Preset;
 use super::plan::Plan;
 use super::{banner, file, precedence, uniform};
-use crate::cluster::{ClusterHandle, ClusterTable, Owner, SLOTS};
+use crate::cluster::{ClusterHandle, Owner, SLOTS, Table};
 use crate::config::Setting;
 use crate::filesystem::deferred;
 use crate::logging::{self, say};
@@ -86,7 +86,7 @@ fn hold_rolling_update(server: &Server, cluster: &Arc<ClusterHandle>) {
     let nodes = process.node_ids();
     if server.phase() != Phase::Loading
         || !cluster.waits.lock().is_empty()
-        || nodes.iter().any(|&id| cluster.cluster_view().table.has_slots(id))
+        || nodes.iter().any(|&id| cluster.view().table.has_slots(id))
     {
         return;
     }
@@ -129,8 +129,7 @@ async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>, overrides: 
         }
         let why = cluster.waits.lock().first().cloned().unwrap_or(report.problem);
         if Instant::now() >= remind_at && !why.is_empty() {
-            let is_new =
-                cluster.cluster_view().table.epoch == 0 && server.process.home.get().is_none();
+            let is_new = cluster.view().table.epoch == 0 && server.process.home.get().is_none();
             say(&format!("Not serving yet: {}{why}", if is_new { FOUNDING } else { "" }));
             remind_at = Instant::now() + REMINDER;
         }
@@ -157,8 +156,7 @@ async fn loaded(coordinator: &Running, cluster: &Arc<ClusterHandle>, overrides: 
 }
 
 fn has_all_slots(node: &Server) -> bool {
-    node.member()
-        .is_some_and(|own| own.cluster_view().table.members.values().map(|it| it.id).eq([own.id]))
+    node.member().is_some_and(|own| own.view().table.members.values().map(|it| it.id).eq([own.id]))
 }
 
 /// Waits until all nodes of `up` are owners or in sync, all slots are served, and none is about to move. What clients
@@ -172,7 +170,7 @@ async fn formed(coordinator: &Running, cluster: &ClusterHandle) {
             coordinator.server.fail();
             return pending().await;
         }
-        let view = cluster.cluster_view();
+        let view = cluster.view();
         let is_quiet = view.status.as_ref().is_some_and(|status| {
             status.joining == 0
                 && status.releasing == 0
@@ -207,7 +205,7 @@ async fn reconnected(coordinator: &Running, cluster: &ClusterHandle) {
         stream.read_to_end(&mut reply).await?;
         std::io::Result::Ok(ErrorCode::of_reply(&reply) == Some(ErrorCode::ClusterDown))
     };
-    if cluster.cluster_view().table.has_readmitted() {
+    if cluster.view().table.has_readmitted() {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline && is_refused().await.unwrap_or(false) {
             sleep(CHECK_INTERVAL).await;
@@ -226,7 +224,7 @@ async fn functions_known(coordinator: &Arc<Server>) {
 
 /// Returns whether a node is an owner, a standby in sync, or a standby that no owner needs. After a restart on other
 /// ports, the table has an owner's former address for a moment, and commands could not name the owner by that address.
-fn has_its_place(table: &ClusterTable, node: &Server) -> bool {
+fn has_its_place(table: &Table, node: &Server) -> bool {
     let Some(cluster) = node.member() else { return true };
     let id = cluster.id;
     let is_spare = || {

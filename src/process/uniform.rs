@@ -50,7 +50,7 @@ pub(super) async fn submit(server: Arc<Server>, feature: Feature) {
     flags.retain(|(name, _)| exempts(name) == (feature == Feature::Exemptions));
     for (name, value) in flags {
         let is_starting = || {
-            let view = cluster.cluster_view();
+            let view = cluster.view();
             // Keys would be evicted for as long as a node is down.
             view.table.is_parked() || !view.down.is_empty() && !exempts(&name)
         };

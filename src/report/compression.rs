@@ -15,7 +15,7 @@ pub(crate) struct Savings {
     pub(crate) possible_bytes: u64,
     /// Estimated too, the largest first.
     pub(crate) prefixes: Vec<PrefixSavings>,
-    /// Set in a coordinator's own report until it is merged: see `Statistics::conceal`.
+    /// Set in a coordinator's own report until it is merged: see `Report::conceal`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_secret: bool,
 }

@@ -1,6 +1,6 @@
 //! Sums up the disk tiers of nodes, and estimates what more disk would gain.
 
-use super::{Disk, Statistics};
+use super::{Disk, Report};
 
 /// The memory of a key whose value is on disk, with a name of usual length.
 const COLD_KEY_BYTES: f64 = 80.0;
@@ -53,7 +53,7 @@ impl Disk {
     }
 }
 
-impl Statistics {
+impl Report {
     /// Finds the least `maxdisk` that gives about the best hit ratio of the curve. Only those points count whose keys fit
     /// into half of the memory. A cache that has evicted nothing needs no disk.
     pub(crate) fn suggest_maxdisk(&mut self) {
@@ -107,11 +107,8 @@ mod tests {
             evicted: 1,
             ..Cache::default()
         };
-        let mut report = Statistics {
-            cache,
-            curve: Curve { points, ..Curve::default() },
-            ..Statistics::default()
-        };
+        let mut report =
+            Report { cache, curve: Curve { points, ..Curve::default() }, ..Report::default() };
         report.suggest_maxdisk();
         report.disk
     }

@@ -1,22 +1,18 @@
 //! Differences between two reports.
 
-use super::{Cache, CommandReport, Latency, NodeReport, PrefixReport, Statistics};
+use super::{Cache, CommandReport, Latency, NodeReport, PrefixReport, Report};
 
 /// The time between two reports.
 pub(crate) struct Interval {
     /// The later report, with counters reduced to this interval.
-    pub(crate) report: Statistics,
+    pub(crate) report: Report,
     /// The length of the interval.
     pub(crate) seconds: f64,
 }
 
 impl Interval {
     /// Returns the interval between two reports of a server; `None` if it was restarted in between.
-    pub(crate) fn between(
-        later: &Statistics,
-        earlier: &Statistics,
-        seconds: f64,
-    ) -> Option<Interval> {
+    pub(crate) fn between(later: &Report, earlier: &Report, seconds: f64) -> Option<Interval> {
         let same = later.server.run_id == earlier.server.run_id;
         (same && seconds > 0.0)
             .then(|| Interval { report: since(later, earlier, seconds), seconds })
@@ -34,11 +30,11 @@ fn grown(later: u64, earlier: u64) -> u64 {
 }
 
 /// Returns the addresses of the nodes whose figures a report contains.
-fn reporting(report: &Statistics) -> impl Iterator<Item = &String> {
+fn reporting(report: &Report) -> impl Iterator<Item = &String> {
     report.nodes.iter().filter(|node| node.has_figures()).map(|node| &node.addr)
 }
 
-fn since(later: &Statistics, earlier: &Statistics, seconds: f64) -> Statistics {
+fn since(later: &Report, earlier: &Report, seconds: f64) -> Report {
     let mut since = later.clone();
     let (new, old) = (&mut since.traffic, &earlier.traffic);
     new.connections = grown(new.connections, old.connections);
@@ -145,8 +141,8 @@ mod tests {
         node
     }
 
-    fn report(commands: u64, nodes: Vec<NodeReport>) -> Statistics {
-        let mut report = Statistics { nodes, ..Statistics::default() };
+    fn report(commands: u64, nodes: Vec<NodeReport>) -> Report {
+        let mut report = Report { nodes, ..Report::default() };
         report.traffic.commands = commands;
         report.cache.hits = report.nodes.iter().map(|node| node.cache.hits).sum();
         report

@@ -1,6 +1,6 @@
 //! Merges the reports of nodes into a coordinator's own. A peer may send any number, so the additions saturate.
 
-use super::{Ages, BigKey, Cache, Curve, HotKey, Latency, NodeReport, Prefixes, Statistics};
+use super::{Ages, BigKey, Cache, Curve, HotKey, Latency, NodeReport, Prefixes, Report};
 use super::{KEYS_MAX, PREFIXES_MAX, PrefixSavings, Savings, TypeReport, ratio};
 use crate::store::usage::OTHER;
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ pub(crate) struct NodeStatistics {
     /// Why it does not reply, if it is down; empty if unknown.
     pub(crate) problem: String,
     /// Its report, if it is a Larder node.
-    pub(crate) report: Option<Statistics>,
+    pub(crate) report: Option<Report>,
 }
 
-impl Statistics {
+impl Report {
     /// Returns the report of a cluster: the coordinator's own, with the data of its nodes. Connections, commands and
     /// latencies remain those of the coordinator, as its clients see them.
-    pub(crate) fn of_cluster(mut own: Statistics, nodes: Vec<NodeStatistics>) -> Self {
+    pub(crate) fn of_cluster(mut own: Report, nodes: Vec<NodeStatistics>) -> Self {
         for NodeStatistics { addr, up, down_s, problem, report } in nodes {
             let Some(report) = report else {
                 let node = NodeReport { addr, up, ..NodeReport::default() };
@@ -170,7 +170,7 @@ impl Latency {
     }
 }
 
-impl Statistics {
+impl Report {
     /// Removes what depends on the sizes of compressed values, for a user who may not read all keys. By writing guesses
     /// and watching them shrink, such a user could find out what a dictionary has.
     pub(crate) fn conceal(&mut self) {
@@ -235,7 +235,7 @@ mod tests {
         let with = |limit| {
             node(&format!(r#"{{"cache": {{"policy": "noeviction", "max_bytes": {limit}}}}}"#))
         };
-        let limit = |nodes| Statistics::of_cluster(Statistics::default(), nodes).cache.max_bytes;
+        let limit = |nodes| Report::of_cluster(Report::default(), nodes).cache.max_bytes;
         assert_eq!(limit(vec![with(10), with(0), with(20)]), 0);
         assert_eq!(limit(vec![with(10), NodeStatistics { report: None, ..with(0) }, with(20)]), 30);
     }
@@ -247,7 +247,7 @@ mod tests {
             node(r#"{"curve": {"reads": 100.0, "points": [{"times": 2.0, "hits": 80.0}]}}"#),
             node(r#"{"curve": {"reads": 50.0, "tracked": 1}}"#),
         ];
-        let curve = Statistics::of_cluster(Statistics::default(), nodes).curve;
+        let curve = Report::of_cluster(Report::default(), nodes).curve;
         assert_eq!((curve.reads, curve.points[0].hit_ratio), (100.0, 0.8));
     }
 
@@ -265,7 +265,7 @@ mod tests {
                 "ages": {{"sum_s": {most}, "buckets": [[1, {most}], [7, {most}]]}},
                 "curve": {{"tracked": {most}, "points": [{{"times": 1.0, "bytes": {most}}}]}}}}"#
         );
-        let node = || Some(serde_json::from_str::<Statistics>(&text).unwrap());
+        let node = || Some(serde_json::from_str::<Report>(&text).unwrap());
         let answer = |addr: &str| NodeStatistics {
             addr: addr.to_owned(),
             up: true,
@@ -274,7 +274,7 @@ mod tests {
             report: node(),
         };
         let nodes = vec![answer("a:1"), answer("b:1")];
-        let sum = Statistics::of_cluster(Statistics::default(), nodes);
+        let sum = Report::of_cluster(Report::default(), nodes);
         assert_eq!((sum.cache.keys, sum.cache.recent_uses, sum.ages.sum_s), (most, most, most));
         assert_eq!((sum.ages.count, sum.ages.p10_s, sum.curve.points[0].bytes), (most, 1, most));
         assert_eq!((sum.types.len(), sum.types[0].keys, sum.types[0].bytes), (1, most, most));

@@ -117,8 +117,7 @@ fn may_have_lost(cluster: &ClusterHandle, client: &Client, place: u64) -> bool {
     let since_ms = client.waited_ms.swap(now_us() / 1000, Relaxed);
     // At a coordinator every write takes a place, so a WAIT in the next one asks about the same writes.
     let is_repeated = client.repeated_wait.load(Relaxed) == place && cluster.fences.is_none();
-    let is_lost =
-        is_repeated || cluster.outages.may_have_lost(&cluster.cluster_view().table, since_ms);
+    let is_lost = is_repeated || cluster.outages.may_have_lost(&cluster.view().table, since_ms);
     client.repeated_wait.store(if is_lost { place + 1 } else { u64::MAX }, Relaxed);
     is_lost
 }

@@ -73,7 +73,7 @@ impl Process<Server> {
 
     /// Returns whether the cluster has members in other processes, apart from lost ones.
     pub(crate) fn has_others_in(&self, cluster: &ClusterHandle) -> bool {
-        let view = cluster.cluster_view();
+        let view = cluster.view();
         let members = view.status.iter().flat_map(|status| &status.members);
         let up = members.filter(|member| member.state != MemberState::Down).map(|it| it.id);
         up.chain(view.table.members.values().map(|it| it.id)).any(|id| !self.has_member(id))

@@ -1,7 +1,7 @@
 //! `larder backup`: saves the file that a server sends (`server/export/backup.rs`).
 
 use super::export::{conclude, draft, fill, receive};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::human::{bytes, thousands};
 use crate::client::progress::Progress;
 use crate::command::Exported;
@@ -17,13 +17,13 @@ const REQUEST: [&str; 3] = ["LARDER", "EXPORT", "BACKUP"];
 const TEXT: &str = "of the keys are saved";
 
 /// `-` is standard output.
-pub(crate) fn run(options: &ClientOptions, path: &Path) -> Result<ExitCode> {
+pub(crate) fn run(options: &Options, path: &Path) -> Result<ExitCode> {
     let is_pipe =
         path == Path::new("-") || path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir());
     conclude(if is_pipe { to_pipe(options, path) } else { to_file(options, path) })
 }
 
-fn to_pipe(options: &ClientOptions, path: &Path) -> Result<()> {
+fn to_pipe(options: &Options, path: &Path) -> Result<()> {
     let (began, name) = (Instant::now(), path.display());
     let mut pipe = match path == Path::new("-") {
         true => File::from(io::stdout().as_fd().try_clone_to_owned()?),
@@ -39,7 +39,7 @@ fn to_pipe(options: &ClientOptions, path: &Path) -> Result<()> {
     Ok(())
 }
 
-fn to_file(options: &ClientOptions, path: &Path) -> Result<()> {
+fn to_file(options: &Options, path: &Path) -> Result<()> {
     let (began, name) = (Instant::now(), path.display());
     let mut draft = draft(path).with_context(|| format!("cannot write {name}"))?;
     let summary = fill(options, &REQUEST, &mut draft.file, TEXT)

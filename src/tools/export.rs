@@ -1,6 +1,6 @@
 //! `larder export`: saves the RDB file that a server sends.
 
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::human::{bytes, thousands};
 use crate::client::outcome::{exit_code, remark};
@@ -37,7 +37,7 @@ pub(crate) struct Choices<'a> {
 }
 
 /// Exports the keys of a server.
-pub(crate) fn run(options: &ClientOptions, path: &Path, choices: &Choices<'_>) -> Result<ExitCode> {
+pub(crate) fn run(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<ExitCode> {
     conclude(export(options, path, choices))
 }
 
@@ -47,7 +47,7 @@ pub(super) fn conclude(done: Result<()>) -> Result<ExitCode> {
     exit_code(done.map(|()| true).map_err(reason))
 }
 
-fn export(options: &ClientOptions, path: &Path, choices: &Choices<'_>) -> Result<()> {
+fn export(options: &Options, path: &Path, choices: &Choices<'_>) -> Result<()> {
     let (started, name) = (Instant::now(), path.display());
     let mut draft = draft(path).with_context(|| format!("cannot write {name}"))?;
     let streams = choices.stream_format.into_iter().flat_map(|format| ["STREAMS", format]);
@@ -79,7 +79,7 @@ fn save_indexes(path: &Path, commands: &[String]) -> Result<()> {
 /// Fills a file with what a server sends for a request, and starts again if the server advises that. `text` follows the
 /// percentage that is done.
 pub(super) fn fill(
-    options: &ClientOptions,
+    options: &Options,
     request: &[&str],
     file: &mut File,
     text: &'static str,
@@ -100,7 +100,7 @@ pub(super) fn fill(
 
 /// Sends a request, and writes the file that the server sends.
 pub(super) fn receive(
-    options: &ClientOptions,
+    options: &Options,
     request: &[&str],
     file: &mut File,
     mut progress: Progress,

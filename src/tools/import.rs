@@ -34,7 +34,7 @@ mod writes;
 
 pub(crate) use aof::read_appended;
 
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::outcome::exit_code;
 use anyhow::{Result, anyhow};
 use loader::Loader;
@@ -46,11 +46,11 @@ pub(crate) enum Source {
     /// A file or an append-only directory; `-` is standard input.
     File(PathBuf),
     /// A snapshot that a server sends to a replica.
-    Snapshot(ClientOptions),
+    Snapshot(Options),
     /// The same, and the writes after it.
-    Follow(ClientOptions),
+    Follow(Options),
     /// A server's replies to SCAN and DUMP.
-    Scan(ClientOptions),
+    Scan(Options),
 }
 
 /// The flags that apply to every source.
@@ -62,11 +62,11 @@ pub(crate) struct Rules {
 }
 
 /// Runs an import, and prints its summary.
-pub(crate) fn run(source: &Source, target: &ClientOptions, rules: Rules) -> Result<ExitCode> {
+pub(crate) fn run(source: &Source, target: &Options, rules: Rules) -> Result<ExitCode> {
     exit_code(import(source, target, rules).map(|()| true))
 }
 
-fn import(source: &Source, target: &ClientOptions, rules: Rules) -> Result<()> {
+fn import(source: &Source, target: &Options, rules: Rules) -> Result<()> {
     // Before a target that has keys makes the user flush it.
     if let Source::File(path) = source
         && path.as_os_str() != "-"

@@ -1,6 +1,6 @@
 //! `larder purge`: runs `LARDER PURGE` step by step, so that it can show the progress, and Ctrl-C stops it.
 
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::human::thousands;
 use crate::client::outcome::exit_code;
@@ -30,11 +30,11 @@ struct Step {
 }
 
 /// Deletes the keys that match a pattern, or only counts them.
-pub(crate) fn run(options: &ClientOptions, pattern: &[u8], is_dry: bool) -> Result<ExitCode> {
+pub(crate) fn run(options: &Options, pattern: &[u8], is_dry: bool) -> Result<ExitCode> {
     exit_code(purge(options, pattern, is_dry).map(|()| true))
 }
 
-fn purge(options: &ClientOptions, pattern: &[u8], is_dry: bool) -> Result<()> {
+fn purge(options: &Options, pattern: &[u8], is_dry: bool) -> Result<()> {
     let mut connection = Connection::open(options)?;
     connection.allow_silence(SILENCE_MAX)?;
     let started = Instant::now();

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::str::FromStr;
 
-use crate::report::{Cache, CommandReport, Latency, ReportingServer, Statistics, Traffic};
+use crate::report::{Cache, CommandReport, Latency, Report, ReportingServer, Traffic};
 
 /// Builds a report from the available fields of INFO.
-pub(super) fn report(addr: &str, info: &str) -> Statistics {
+pub(super) fn report(addr: &str, info: &str) -> Report {
     let lines = info.lines().filter_map(|line| line.split_once(':'));
     let fields = Fields(lines.clone().collect());
     let is_larder = fields.0.contains_key("larder_version");
@@ -19,7 +19,7 @@ pub(super) fn report(addr: &str, info: &str) -> Statistics {
     let errors = lines.clone().filter_map(|(name, line)| {
         Some((name.strip_prefix("errorstat_")?.to_owned(), pairs(line).number("count")))
     });
-    Statistics {
+    Report {
         server: ReportingServer {
             role: fields.0.get("larder_role").unwrap_or(&"redis-server").trim().to_owned(),
             version: fields.text(if is_larder { "larder_version" } else { "redis_version" }),
@@ -57,7 +57,7 @@ pub(super) fn report(addr: &str, info: &str) -> Statistics {
         },
         commands: lines.clone().filter_map(|(name, line)| command(name, line, &fields)).collect(),
         errors: errors.collect(),
-        ..Statistics::default()
+        ..Report::default()
     }
 }
 

@@ -11,7 +11,7 @@ use super::By;
 use super::gauge::{self, Chart, Gauge};
 use super::tables::time;
 use super::view::{self, details, head};
-use crate::report::{Interval, Statistics};
+use crate::report::{Interval, Report};
 
 /// Number of samples kept; more than a graph has columns.
 const SAMPLES: usize = 128;
@@ -30,7 +30,7 @@ struct Sample {
 pub(super) struct Live {
     interval: Duration,
     /// The last report, and when it was received.
-    report: Statistics,
+    report: Report,
     when: Instant,
     /// The interval between the last two reports.
     last: Option<Interval>,
@@ -41,7 +41,7 @@ pub(super) struct Live {
 }
 
 impl Live {
-    pub(super) fn new(report: Statistics, when: Instant, interval: Duration) -> Live {
+    pub(super) fn new(report: Report, when: Instant, interval: Duration) -> Live {
         let samples = VecDeque::new();
         let mut live = Live { interval, report, when, last: None, samples, remark: None };
         live.sample();
@@ -49,7 +49,7 @@ impl Live {
     }
 
     /// Adds the next report, or the reason why there is none.
-    pub(super) fn take(&mut self, when: Instant, report: Result<Statistics>) {
+    pub(super) fn take(&mut self, when: Instant, report: Result<Report>) {
         match report {
             Ok(report) => {
                 let seconds = when.saturating_duration_since(self.when).as_secs_f64();
@@ -199,7 +199,7 @@ fn keys_gone(last: &Interval) -> String {
 }
 
 /// Returns the number of reads that found their key, and the number of all reads.
-fn reads(report: &Statistics) -> (u64, u64) {
+fn reads(report: &Report) -> (u64, u64) {
     (report.cache.hits, report.cache.hits.saturating_add(report.cache.misses))
 }
 
@@ -224,7 +224,7 @@ pub(super) fn heading() -> String {
 
 /// Formats an interval as one line, for files and pipes.
 pub(super) fn line(last: &Interval) -> String {
-    let Statistics { cache, traffic, latency, .. } = &last.report;
+    let Report { cache, traffic, latency, .. } = &last.report;
     in_columns([
         commands(last),
         rate(last.rate(cache.hits)),

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::super::connection::Connection;
 use super::super::reply::{self, Reply};
 use super::info;
-use crate::report::Statistics;
+use crate::report::Report;
 use crate::resp::{Cause, ErrorCode};
 
 /// The statistics of a server.
@@ -15,7 +15,7 @@ pub(super) struct Answer {
     /// The original JSON.
     pub(super) json: Value,
     /// The report, with the address used to connect, as the server may listen on `0.0.0.0`.
-    pub(super) report: Statistics,
+    pub(super) report: Report,
 }
 
 /// A server that is queried repeatedly.
@@ -54,7 +54,7 @@ fn report(connection: &mut Connection) -> Result<Option<Answer>> {
     let not_understood =
         || format!("{addr} gives statistics that this version of larder does not understand");
     let json: Value = serde_json::from_str(&body).with_context(not_understood)?;
-    let mut report = Statistics::deserialize(&json).with_context(not_understood)?;
+    let mut report = Report::deserialize(&json).with_context(not_understood)?;
     report.server.addr = addr.to_owned();
     Ok(Some(Answer { json, report }))
 }

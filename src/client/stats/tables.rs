@@ -4,18 +4,18 @@ use super::super::human::{age, bytes, count, latency, percent, ratio};
 use super::super::paint::{Line, Style, wrap};
 use super::super::table::Kind::{Name, Number};
 use super::super::table::Table;
-use crate::report::{Cache, Latency, Statistics};
+use crate::report::{Cache, Latency, Report};
 
 /// Number of hot keys, and of big keys, shown.
 const KEYS_SHOWN: usize = 5;
 
 /// Returns the cell that names the node of a key. With a single node it is empty, which hides the column.
-fn node_of(report: &Statistics, node: &str) -> String {
+fn node_of(report: &Report, node: &str) -> String {
     if report.nodes.len() == 1 { String::new() } else { node.to_owned() }
 }
 
 /// Returns a row for each node, and one for the total. The row of a single node that is up would only repeat the gauges.
-pub(super) fn nodes(report: &Statistics, width: usize) -> Vec<Line> {
+pub(super) fn nodes(report: &Report, width: usize) -> Vec<Line> {
     if report.nodes.len() <= 1 && report.nodes.iter().all(|node| node.up) {
         return Vec::new();
     }
@@ -85,7 +85,7 @@ pub(super) fn nodes(report: &Statistics, width: usize) -> Vec<Line> {
 const SAMPLES_MIN: u64 = 30;
 
 /// Returns the table of key prefixes.
-pub(super) fn prefixes(report: &Statistics, width: usize) -> Vec<Line> {
+pub(super) fn prefixes(report: &Report, width: usize) -> Vec<Line> {
     let prefixes = &report.prefixes;
     let mut table = Table::new(&[
         ("prefix", Name(12)),
@@ -137,7 +137,7 @@ pub(super) fn prefixes(report: &Statistics, width: usize) -> Vec<Line> {
 }
 
 /// Returns the table of commands, ordered by total time.
-pub(super) fn commands(report: &Statistics, width: usize) -> Vec<Line> {
+pub(super) fn commands(report: &Report, width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("command", Name(16)),
         ("calls", Number),
@@ -171,7 +171,7 @@ pub(super) fn commands(report: &Statistics, width: usize) -> Vec<Line> {
 }
 
 /// Returns the table of types. It is empty if all keys are strings.
-pub(super) fn types(report: &Statistics, width: usize) -> Vec<Line> {
+pub(super) fn types(report: &Report, width: usize) -> Vec<Line> {
     let mut table =
         Table::new(&[("type", Name(6)), ("keys", Number), ("memory", Number), ("share", Number)]);
     let total: f64 = report.types.iter().map(|of| of.bytes as f64).sum();
@@ -184,7 +184,7 @@ pub(super) fn types(report: &Statistics, width: usize) -> Vec<Line> {
 }
 
 /// Returns the most used keys.
-pub(super) fn hot_keys(report: &Statistics, width: usize) -> Vec<Line> {
+pub(super) fn hot_keys(report: &Report, width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("hot key", Name(16)),
         ("share", Number),
@@ -200,7 +200,7 @@ pub(super) fn hot_keys(report: &Statistics, width: usize) -> Vec<Line> {
 }
 
 /// Returns the largest keys.
-pub(super) fn big_keys(report: &Statistics, width: usize) -> Vec<Line> {
+pub(super) fn big_keys(report: &Report, width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("big key", Name(16)),
         ("type", Name(6)),

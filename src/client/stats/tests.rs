@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use super::super::paint::{Line, Terminal};
 use super::live::{self, Live};
 use super::*;
-use crate::report::{BigKey, ClusterReport, HotKey, NodeReport, PrefixReport, Statistics};
+use crate::report::{BigKey, ClusterReport, HotKey, NodeReport, PrefixReport, Report};
 
-fn sample() -> Statistics {
+fn sample() -> Report {
     serde_json::from_str(include_str!("sample.json")).unwrap()
 }
 
-fn node() -> Statistics {
+fn node() -> Report {
     let mut report = sample();
     report.nodes.clear();
     report.server.role = "node".to_owned();
@@ -23,7 +23,7 @@ fn text(lines: Vec<Line>, width: usize) -> String {
     paint::text(lines, Terminal { width, colour: false })
 }
 
-fn page(report: &Statistics, by: Option<By>, width: usize) -> String {
+fn page(report: &Report, by: Option<By>, width: usize) -> String {
     text(view::whole(report, by, width), width)
 }
 
@@ -164,14 +164,11 @@ keys               0
 ops/s              0
 evicted            0  0 expired
 ";
-    assert_eq!(page(&Statistics::default(), None, 80), expected);
+    assert_eq!(page(&Report::default(), None, 80), expected);
     assert!(
-        page(&Statistics::default(), Some(By::Prefix), 80)
-            .contains("Nothing is known by key prefix")
+        page(&Report::default(), Some(By::Prefix), 80).contains("Nothing is known by key prefix")
     );
-    assert!(
-        page(&Statistics::default(), Some(By::Command), 80).ends_with("No command was called.\n")
-    );
+    assert!(page(&Report::default(), Some(By::Command), 80).ends_with("No command was called.\n"));
     let node = page(&node(), None, 80);
     assert!(!node.contains("total") && !node.contains("DOWN"), "{node}");
 }
@@ -228,7 +225,7 @@ fn why_nodes_are_down() {
 
 #[test]
 fn keys_cannot_control_the_terminal() {
-    let mut report = Statistics::default();
+    let mut report = Report::default();
     let key = "\x1b[2J\u{9b}2J\n日本語".repeat(20);
     report.hot_keys =
         vec![HotKey { key: key.clone(), node: "\x07".to_owned(), ..HotKey::default() }];
@@ -296,7 +293,7 @@ fn colours_only_add() {
 }
 
 /// Returns the report a second later.
-fn later() -> Statistics {
+fn later() -> Report {
     let mut report = sample();
     report.server.uptime_s += 1;
     report.traffic.commands += 20_000;

@@ -5,10 +5,10 @@ use super::super::paint::{Line, Style, harmless, sentence, wrap};
 use super::By;
 use super::gauge::{self, Chart, Gauge};
 use super::tables::{self, time};
-use crate::report::{Cache, Curve, CurvePoint, Statistics};
+use crate::report::{Cache, Curve, CurvePoint, Report};
 
 /// Returns the page for a single report.
-pub(super) fn whole(report: &Statistics, by: Option<By>, width: usize) -> Vec<Line> {
+pub(super) fn whole(report: &Report, by: Option<By>, width: usize) -> Vec<Line> {
     let mut top = head(report, width);
     if by.is_none() {
         top.push(Line::default());
@@ -28,7 +28,7 @@ pub(super) fn page(top: Vec<Line>, parts: Vec<Vec<Line>>) -> Vec<Line> {
 }
 
 /// Returns the top of a page: a cluster problem, the server, and nodes that are down.
-pub(super) fn head(report: &Statistics, width: usize) -> Vec<Line> {
+pub(super) fn head(report: &Report, width: usize) -> Vec<Line> {
     let (server, clients) = (&report.server, report.traffic.clients);
     let clients = if clients == 1 {
         "1 client".to_owned()
@@ -71,7 +71,7 @@ pub(super) fn head(report: &Statistics, width: usize) -> Vec<Line> {
 }
 
 /// Returns the problem of a cluster member, if there is one.
-fn problem(report: &Statistics, width: usize) -> Vec<Line> {
+fn problem(report: &Report, width: usize) -> Vec<Line> {
     let problem = report.cluster.as_ref().map_or("", |cluster| &cluster.problem);
     if problem.is_empty() {
         return Vec::new();
@@ -79,7 +79,7 @@ fn problem(report: &Statistics, width: usize) -> Vec<Line> {
     wrap(Style::Bad, &sentence(&harmless(problem)), width)
 }
 
-fn gauges(report: &Statistics) -> Vec<Gauge> {
+fn gauges(report: &Report) -> Vec<Gauge> {
     let (cache, latency) = (&report.cache, &report.latency);
     let reads = cache.hits.saturating_add(cache.misses);
     let hits = match reads {
@@ -123,7 +123,7 @@ fn gauges(report: &Statistics) -> Vec<Gauge> {
 }
 
 /// Returns a gauge for slots that have to move to other nodes, if there are any.
-pub(super) fn moves(report: &Statistics) -> Option<Gauge> {
+pub(super) fn moves(report: &Report) -> Option<Gauge> {
     let cluster = report.cluster.as_ref().filter(|cluster| cluster.slots_to_move > 0)?;
     let percent = cluster.copied_percent.unwrap_or(0);
     let (slots, part) = (thousands(cluster.slots_to_move), f64::from(percent) / 100.0);
@@ -147,7 +147,7 @@ pub(super) fn limit(cache: &Cache) -> (Option<f64>, String) {
 }
 
 /// Returns gauges for errors and refused connections, if there are any.
-pub(super) fn troubles(report: &Statistics) -> Vec<Gauge> {
+pub(super) fn troubles(report: &Report) -> Vec<Gauge> {
     let mut gauges = Vec::new();
     let mut errors: Vec<_> = report.errors.iter().collect();
     errors.sort_by_key(|(_, number)| std::cmp::Reverse(**number));
@@ -172,7 +172,7 @@ pub(super) fn troubles(report: &Statistics) -> Vec<Gauge> {
 }
 
 /// Returns the parts after the gauges.
-pub(super) fn details(report: &Statistics, by: Option<By>, width: usize) -> Vec<Vec<Line>> {
+pub(super) fn details(report: &Report, by: Option<By>, width: usize) -> Vec<Vec<Line>> {
     match by {
         Some(By::Prefix) => vec![tables::prefixes(report, width)],
         Some(By::Command) => vec![tables::commands(report, width)],
@@ -187,7 +187,7 @@ pub(super) fn details(report: &Statistics, by: Option<By>, width: usize) -> Vec<
     }
 }
 
-fn ages(report: &Statistics, width: usize) -> Vec<Line> {
+fn ages(report: &Report, width: usize) -> Vec<Line> {
     let ages = &report.ages;
     if ages.count == 0 {
         return Vec::new();

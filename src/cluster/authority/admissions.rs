@@ -1,6 +1,6 @@
 //! Determines which process of a member the table names: a restarted one is admitted empty, or with its snapshot.
 
-use super::super::table::{ClusterTable, NodeId};
+use super::super::table::{NodeId, Table};
 use super::patience::Fate;
 use super::patience::Rank;
 use super::{Authority, Peer, TableAuthority};
@@ -14,21 +14,21 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     pub(super) fn records_tenures(&self) -> bool {
-        Feature::Terms.is_on_at(self.level) || self.decider.cluster_table().has_tenures()
+        Feature::Terms.is_on_at(self.level) || self.decider.table().has_tenures()
     }
 
     pub(super) fn tenure(&self, id: NodeId) -> Option<Tenure> {
         let returns = || self.peers.get(&id).is_some_and(|peer| self.brings_exact_snapshot(peer));
-        self.decider.cluster_table().tenure_of(id).filter(|_| self.rules.tenure || returns())
+        self.decider.table().tenure_of(id).filter(|_| self.rules.tenure || returns())
     }
 
     fn keeps_log(&self, id: NodeId) -> bool {
-        self.decider.cluster_table().tenure_of(id).is_some_and(|tenure| tenure.logs)
+        self.decider.table().tenure_of(id).is_some_and(|tenure| tenure.logs)
     }
 
     /// Returns whether the table names an earlier process of a member. The new one gets no lease then.
     pub(super) fn is_restarted(&self, id: NodeId) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let tenure = self.tenure(id).map(|it| it.incarnation);
         let stream = table.stream_from(id).filter(|_| self.rules.reborn);
         let mut named = tenure.into_iter().chain(stream.map(|it| it.owner_incarnation));
@@ -40,7 +40,7 @@ impl<T: TableAuthority> Authority<T> {
         let is_sealed = |id| self.peers.get(&id).is_some_and(Peer::is_sealed);
         !self
             .decider
-            .cluster_table()
+            .table()
             .members
             .values()
             .any(|it| self.is_restarted(it.id) || is_sealed(it.id))
@@ -51,7 +51,7 @@ impl<T: TableAuthority> Authority<T> {
         if !self.may_record_tenures() {
             return false;
         }
-        let (table, mut next, mut has_returned) = (self.decider.cluster_table(), None, false);
+        let (table, mut next, mut has_returned) = (self.decider.table(), None, false);
         for (&number, member) in &table.members {
             let Some(peer) = self.up(member.id, now_ms) else { continue };
             let Some(report) = peer.report.as_ref().filter(|it| !it.is_sealed) else { continue };
@@ -96,17 +96,17 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether the next table may have tenures. The first one must know who had the slots between two owners.
     fn may_record_tenures(&self) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let is_whole = || table.slots.iter().all(|(_, slot)| slot.owner.is_some());
         table.has_tenures() || self.records_tenures() && (table.members.is_empty() || is_whole())
     }
 
     /// Completes the next table: names the processes of new members, and who had the slots between two owners.
-    pub(super) fn complete(&self, next: &mut ClusterTable) {
+    pub(super) fn complete(&self, next: &mut Table) {
         if !self.may_record_tenures() {
             return;
         }
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let is_new = |id: NodeId| table.number(id).is_none() && next.tenure_of(id).is_none();
         let new = next.members.iter().filter(|(_, member)| is_new(member.id));
         let new: Vec<(u16, &Peer)> = new

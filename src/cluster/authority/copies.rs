@@ -5,7 +5,7 @@
 //! since a full sync is about to replace its keys.
 
 use super::super::rules::SILENT_MS;
-use super::super::table::{ClusterTable, NodeId};
+use super::super::table::{NodeId, Table};
 use super::patience::{Fate, Rank};
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::tenures::{Provenance, Source};
@@ -14,7 +14,7 @@ use crate::cluster::table::annex::Gap;
 impl<T: TableAuthority> Authority<T> {
     /// Returns the other node of a pair that is in sync.
     fn partner(&self, id: NodeId, now_ms: u64) -> Option<(&Peer, Fate)> {
-        let mut in_sync = self.decider.cluster_table().streams().filter(|(_, it)| it.is_in_sync);
+        let mut in_sync = self.decider.table().streams().filter(|(_, it)| it.is_in_sync);
         let (owner, stream) =
             in_sync.find(|(owner, it)| [owner.id, it.standby.id].contains(&id))?;
         Some(match owner.id == id {
@@ -31,7 +31,7 @@ impl<T: TableAuthority> Authority<T> {
         let is_final = |peer: &Peer| peer.file().is_some_and(|it| it.source == Source::Final);
         // Of equal files, the owner's is used, so that the nodes keep their roles.
         let order = |peer: &Peer| {
-            let is_owner = self.decider.cluster_table().number(peer.heartbeat.id).is_some();
+            let is_owner = self.decider.table().number(peer.heartbeat.id).is_some();
             let position = peer.file().map(|it| it.position).filter(|_| self.rules.compare);
             (is_owner && is_final(peer), position, is_owner)
         };
@@ -60,7 +60,7 @@ impl<T: TableAuthority> Authority<T> {
                 matches!(self.partner(id, now_ms), Some((_, Fate::Silent(_) | Fate::Stopped(_))));
             return self.rank(peer, now_ms) == Rank::Second || file.is_copy && is_early && is_away;
         }
-        let member = self.decider.cluster_table().members.get(&file.lineage.0);
+        let member = self.decider.table().members.get(&file.lineage.0);
         member.filter(|_| self.wants_copy(id, now_ms)).is_some_and(|member| {
             self.best_offer(member.id, now_ms).is_some_and(|best| best.peer.heartbeat.id != id)
                 || self.fates(member.id, now_ms).into_iter().any(|fate| match fate {
@@ -71,7 +71,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 }
 
-impl ClusterTable {
+impl Table {
     /// Records that the tenure which this table begins has the keys of a copy. A file with a higher position may still
     /// turn up, and must then not be deleted as superseded.
     pub(super) fn note_gap(&mut self, number: u16, copy: &Provenance, is_exact: bool) {

@@ -1,7 +1,7 @@
 //! Determines which nodes hand over their slots because they want to leave, and when they may go.
 
 use super::super::rules::{DEBOUNCE_MAX_MS, LAST_NODE_MS};
-use super::super::table::{ClusterTable, Loss, Member, NodeId};
+use super::super::table::{Loss, Member, NodeId, Table};
 use super::patience::Fate;
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::pairs::Stream;
@@ -14,10 +14,10 @@ impl<T: TableAuthority> Authority<T> {
         let wants_to = |peer: &&Peer| peer.heartbeat.leaving && peer.heartbeat.role == Role::Node;
         let leaving = self.peers.values().filter(wants_to).map(|peer| peer.heartbeat.id);
         let leaving: Vec<NodeId> = leaving.chain(self.retiring()).collect();
-        if self.decider.cluster_table().has_tenures() {
+        if self.decider.table().has_tenures() {
             return if self.does_any_stay(now_ms) { leaving } else { Vec::new() };
         }
-        let members = &self.decider.cluster_table().members;
+        let members = &self.decider.table().members;
         let is_any_staying = members.values().any(|member| !leaving.contains(&member.id));
         let must_wait = || members.len() == 1 || self.may_any_join(now_ms);
         if !is_any_staying && must_wait() { Vec::new() } else { leaving }
@@ -25,7 +25,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a member can take keys now, and is not about to stop with them.
     pub(super) fn does_any_stay(&self, now_ms: u64) -> bool {
-        self.decider.cluster_table().members.values().any(|member| {
+        self.decider.table().members.values().any(|member| {
             let stays = self.peers.get(&member.id).is_some_and(|peer| !peer.wants_to_go());
             stays && self.retiring() != Some(member.id) && self.is_present(member.id, now_ms)
         })
@@ -33,7 +33,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a member wants to go, and has nobody to give its keys to.
     pub(super) fn is_stranded(&self, id: NodeId, now_ms: u64) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let Some(own) = self.peers.get(&id).filter(|it| it.wants_to_go() && table.has_tenures())
         else {
             return false;
@@ -65,7 +65,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a node that wants to go may do so although the table names it: nobody can take its place.
     pub(super) fn may_stop_with_keys(&self, id: NodeId, now_ms: u64) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         if !table.has_tenures() {
             return self.is_last_node(id, now_ms);
         }
@@ -95,13 +95,13 @@ impl<T: TableAuthority> Authority<T> {
             })
         };
         self.waiting_nodes(now_ms).next().is_some()
-            || self.decider.cluster_table().members.values().any(has_just_asked)
+            || self.decider.table().members.values().any(has_just_asked)
     }
 
     /// Returns whether a node that has just started will join in a moment. The slots of those that leave wait for it,
     /// but only at the beginning of a drain: further nodes may start all the time.
     pub(super) fn expects_node(&self, now_ms: u64) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let mut leavers = self
             .peers
             .values()
@@ -111,7 +111,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     pub(super) fn waiting_nodes(&self, now_ms: u64) -> impl Iterator<Item = &Peer> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         self.peers.values().filter(move |peer| {
             let is_node = peer.heartbeat.role == Role::Node && !peer.heartbeat.leaving;
             let is_new =
@@ -122,7 +122,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a node has left: it is no longer a member, and every live coordinator knows that.
     pub(super) fn has_left(&self, id: NodeId, now_ms: u64) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let knows =
             |peer: &Peer| peer.heartbeat.role == Role::Node || peer.heartbeat.epoch >= table.epoch;
         self.wants_to_leave(id)
@@ -134,14 +134,14 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a node that wants to leave is the only one, so that nobody can take over its slots.
     fn is_last_node(&self, id: NodeId, now_ms: u64) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let is_only_member = table.members.len() == 1 && table.number(id).is_some();
         is_only_member && self.wants_to_leave(id) && !self.may_any_join(now_ms)
     }
 
     /// Records the members that the next table removes because they are `lost`, unless they have stopped in good order.
-    pub(super) fn record_losses(&self, lost: &[NodeId], next: &mut ClusterTable) {
-        let table = self.decider.cluster_table();
+    pub(super) fn record_losses(&self, lost: &[NodeId], next: &mut Table) {
+        let table = self.decider.table();
         let is_whole = table.slots.iter().all(|(_, slot)| slot.owner.is_some());
         let loss = |&id: &NodeId| {
             let (number, address) = (table.number(id)?, table.member(id)?.address.clone());

@@ -1,7 +1,7 @@
 //! Exceptions from the plan by shares, so that a node that leaves keeps its progress and finds room for its keys. The
 //! shares are restored by later moves.
 
-use super::super::table::{ClusterTable, NodeId};
+use super::super::table::{NodeId, Table};
 use super::Peer;
 use super::moves::Moves;
 use crate::cluster::migration::transfers::slots_of;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// Plans the moves for a table, considering what the owners report about their transfers, and who is `absent`.
 pub(super) fn replan(
     last: &Moves,
-    table: &ClusterTable,
+    table: &Table,
     (leaving, absent): (&[NodeId], &[NodeId]),
     peers: &BTreeMap<NodeId, Peer>,
 ) -> Moves {
@@ -53,7 +53,7 @@ pub(super) fn replan(
 /// drain. If nodes come and go faster than a batch is copied, none would ever arrive.
 fn avoid_newcomers(
     moves: &mut Moves,
-    table: &ClusterTable,
+    table: &Table,
     from: &Peer,
     staying: &[&Peer],
     aborted: &SlotSet,
@@ -70,7 +70,7 @@ fn avoid_newcomers(
 /// nowhere goes to the largest node, which can evict the most.
 fn avoid_obstacles(
     moves: &mut Moves,
-    table: &ClusterTable,
+    table: &Table,
     from: &Peer,
     (staying, failing): (&[&Peer], &[NodeId]),
 ) {

@@ -1,6 +1,6 @@
 //! The interface through which tables are decided, and its simplest implementation: a single process with a file.
 
-use super::super::table::{ClusterId, ClusterTable, Epoch};
+use super::super::table::{ClusterId, Epoch, Table};
 
 /// Decides on tables: at most one per epoch, each based on the previous one, and never forgotten.
 ///
@@ -8,7 +8,7 @@ use super::super::table::{ClusterId, ClusterTable, Epoch};
 /// the group has an [`super::Authority`].
 pub trait TableAuthority {
     /// Returns the current table.
-    fn cluster_table(&self) -> &ClusterTable;
+    fn table(&self) -> &Table;
 
     /// Returns the epoch of the next table. No table that was ever proposed elsewhere has this epoch.
     fn next_epoch(&self) -> Epoch;
@@ -20,7 +20,7 @@ pub trait TableAuthority {
     ///
     /// # Errors
     /// Another table is in force, or a decision is pending.
-    fn submit(&mut self, expected: Epoch, next: ClusterTable) -> Result<(), Conflict>;
+    fn submit(&mut self, expected: Epoch, next: Table) -> Result<(), Conflict>;
 
     /// Starts to verify that nobody else can have decided on a table so far. Returns the number of this confirmation.
     /// [`Self::watch`] returns it on success.
@@ -61,13 +61,13 @@ pub(super) const JUMP: u64 = 1 << 20;
 /// a random distance at each start. Then the epoch of a table from before the restore is recognised as unknown, whether
 /// it is higher or lower than the current one.
 pub struct FileAuthority {
-    table: ClusterTable,
+    table: Table,
     /// The last epoch on file at the start, and the first new one.
     on_file: Epoch,
     first: Epoch,
     /// The id of the cluster, if the next table is its first one.
     new_cluster: ClusterId,
-    writing: Option<ClusterTable>,
+    writing: Option<Table>,
     is_handed_out: bool,
     done: Option<Decision>,
     confirmations: u64,
@@ -77,7 +77,7 @@ pub struct FileAuthority {
 impl FileAuthority {
     /// Continues from the table on file, or from the empty one. `seed` must be random: the first table gets it as the
     /// id of the cluster.
-    pub(crate) fn with_table(table: ClusterTable, seed: u64) -> Self {
+    pub(crate) fn with_table(table: Table, seed: u64) -> Self {
         let on_file = table.epoch;
         FileAuthority {
             table,
@@ -93,7 +93,7 @@ impl FileAuthority {
     }
 
     /// Returns a table to write, once.
-    pub(crate) fn next_to_write(&mut self) -> Option<&ClusterTable> {
+    pub(crate) fn next_to_write(&mut self) -> Option<&Table> {
         if std::mem::replace(&mut self.is_handed_out, true) { None } else { self.writing.as_ref() }
     }
 
@@ -115,7 +115,7 @@ impl FileAuthority {
 }
 
 impl TableAuthority for FileAuthority {
-    fn cluster_table(&self) -> &ClusterTable {
+    fn table(&self) -> &Table {
         &self.table
     }
 
@@ -127,7 +127,7 @@ impl TableAuthority for FileAuthority {
         epoch <= self.on_file || (self.first..=self.table.epoch).contains(&epoch)
     }
 
-    fn submit(&mut self, expected: Epoch, mut next: ClusterTable) -> Result<(), Conflict> {
+    fn submit(&mut self, expected: Epoch, mut next: Table) -> Result<(), Conflict> {
         if expected != self.table.epoch || next.epoch != self.next_epoch() || self.writing.is_some()
         {
             return Err(Conflict);
@@ -161,40 +161,33 @@ impl TableAuthority for FileAuthority {
 mod tests {
     use super::*;
 
-    fn after(authority: &FileAuthority) -> ClusterTable {
-        ClusterTable { epoch: authority.next_epoch(), ..authority.cluster_table().clone() }
+    fn after(authority: &FileAuthority) -> Table {
+        Table { epoch: authority.next_epoch(), ..authority.table().clone() }
     }
 
     #[test]
     fn a_table_is_in_force_once_it_is_on_disk() {
-        let mut authority =
-            FileAuthority::with_table(ClusterTable { epoch: 7, ..ClusterTable::default() }, 4);
+        let mut authority = FileAuthority::with_table(Table { epoch: 7, ..Table::default() }, 4);
         assert!(authority.next_to_write().is_none());
         let next = after(&authority);
         assert_eq!(next.epoch, 12, "it jumped by 4 more than 1");
         assert_eq!(authority.submit(6, next.clone()), Err(Conflict));
-        assert_eq!(authority.submit(7, ClusterTable { epoch: 8, ..next.clone() }), Err(Conflict));
+        assert_eq!(authority.submit(7, Table { epoch: 8, ..next.clone() }), Err(Conflict));
         assert_eq!(authority.submit(7, next.clone()), Ok(()));
         assert_eq!(authority.submit(7, next.clone()), Err(Conflict));
         assert_eq!(authority.next_to_write(), Some(&next));
         assert_eq!(authority.next_to_write(), None);
         assert_eq!(
-            (authority.cluster_table().epoch, authority.watch(), authority.knows(12)),
+            (authority.table().epoch, authority.watch(), authority.knows(12)),
             (7, None, false)
         );
         authority.written(false);
-        assert_eq!(
-            (authority.watch(), authority.cluster_table().epoch),
-            (Some(Decision::Dropped), 7)
-        );
+        assert_eq!((authority.watch(), authority.table().epoch), (Some(Decision::Dropped), 7));
         authority.submit(7, next.clone()).unwrap();
         assert_eq!(authority.next_to_write(), Some(&next));
         authority.written(true);
         assert!(!authority.is_idle(), "a group in its place would never report the decision");
-        assert_eq!(
-            (authority.watch(), authority.cluster_table().epoch),
-            (Some(Decision::Decided), 12)
-        );
+        assert_eq!((authority.watch(), authority.table().epoch), (Some(Decision::Decided), 12));
         assert!(authority.is_idle());
         assert_eq!(after(&authority).epoch, 13);
         // Epochs in the gap come from a file that is gone.
@@ -206,23 +199,22 @@ mod tests {
 
     #[test]
     fn the_first_table_founds_a_cluster() {
-        let mut authority = FileAuthority::with_table(ClusterTable::default(), 4);
+        let mut authority = FileAuthority::with_table(Table::default(), 4);
         for cluster in [None, Some(ClusterId(4)), Some(ClusterId(4))] {
-            assert_eq!(authority.cluster_table().cluster, cluster);
+            assert_eq!(authority.table().cluster, cluster);
             let next = after(&authority);
-            authority.submit(authority.cluster_table().epoch, next).unwrap();
+            authority.submit(authority.table().epoch, next).unwrap();
             authority.written(true);
         }
         // The cluster of an earlier release has none, and gets none: members of both releases may decide.
-        let mut authority =
-            FileAuthority::with_table(ClusterTable { epoch: 7, ..ClusterTable::default() }, 4);
+        let mut authority = FileAuthority::with_table(Table { epoch: 7, ..Table::default() }, 4);
         authority.submit(7, after(&authority)).unwrap();
         assert_eq!(authority.next_to_write().unwrap().cluster, None);
     }
 
     #[test]
     fn confirms_at_once() {
-        let mut authority = FileAuthority::with_table(ClusterTable::default(), 0);
+        let mut authority = FileAuthority::with_table(Table::default(), 0);
         assert_eq!(authority.watch(), None);
         let number = authority.confirm_leadership();
         assert_eq!(

@@ -19,7 +19,7 @@ impl<T: TableAuthority> Authority<T> {
             return waiting.for_each(|(id, number)| self.grant(now_ms, id, number));
         }
         // Heartbeats arrive close together, and one confirmation suffices for many. But news must not wait.
-        let epoch = self.decider.cluster_table().epoch;
+        let epoch = self.decider.table().epoch;
         let is_current =
             |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.heartbeat.epoch == epoch);
         let is_quiet = self.is_unchanging() && self.waiting.keys().all(is_current);
@@ -45,7 +45,7 @@ impl<T: TableAuthority> Authority<T> {
     fn grant(&mut self, now_ms: u64, id: NodeId, number: (u64, u64)) {
         let is_current = |it: &&Peer| number == (it.heartbeat.incarnation, it.heartbeat.beat);
         let Some(peer) = self.peers.get(&id).filter(is_current) else { return };
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         // Such a node gets no lease, but the table, which tells it whether to load its file.
         let is_unadmitted = match table.number(id) {
             Some(_) => self.is_restarted(id),

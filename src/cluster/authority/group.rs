@@ -1,7 +1,7 @@
 //! The slot tables of a Raft group of coordinators, for its leader.
 
 use super::super::rules::TICK_MS;
-use super::super::table::{ClusterId, ClusterTable, Epoch, Update};
+use super::super::table::{ClusterId, Epoch, Table, Update};
 use super::file::{Conflict, Decision, FileAuthority, JUMP, TableAuthority};
 
 /// The table authority of a leader, for one term. It does no I/O: the driver proposes the tables of
@@ -9,11 +9,11 @@ use super::file::{Conflict, Decision, FileAuthority, JUMP, TableAuthority};
 /// asks for it, and reports both results. It is dropped when the term ends. The next leader learns from the log whether
 /// the last proposal was committed.
 pub struct GroupAuthority {
-    table: ClusterTable,
+    table: Table,
     /// The epoch of the first table, and the id of the cluster, if there is none yet.
     first: Epoch,
     new_cluster: ClusterId,
-    proposed: Option<ClusterTable>,
+    proposed: Option<Table>,
     is_handed_out: bool,
     done: Option<Decision>,
     /// Confirmations: the last one requested, begun, successful, and returned by `watch`.
@@ -29,7 +29,7 @@ pub struct GroupAuthority {
 impl GroupAuthority {
     /// Starts with the last committed table. `seed` is random: the first table gets it as the id of the cluster, and a
     /// random epoch.
-    pub(crate) fn with_table(table: ClusterTable, seed: u64) -> Self {
+    pub(crate) fn with_table(table: Table, seed: u64) -> Self {
         GroupAuthority {
             table,
             first: 1 + seed % JUMP,
@@ -87,7 +87,7 @@ impl GroupAuthority {
 }
 
 impl TableAuthority for GroupAuthority {
-    fn cluster_table(&self) -> &ClusterTable {
+    fn table(&self) -> &Table {
         &self.table
     }
 
@@ -103,7 +103,7 @@ impl TableAuthority for GroupAuthority {
         epoch <= self.table.epoch || !self.is_behind
     }
 
-    fn submit(&mut self, expected: Epoch, mut next: ClusterTable) -> Result<(), Conflict> {
+    fn submit(&mut self, expected: Epoch, mut next: Table) -> Result<(), Conflict> {
         let fits = expected == self.table.epoch && next.epoch == self.next_epoch();
         if !fits || self.proposed.is_some() {
             return Err(Conflict);
@@ -163,8 +163,8 @@ impl Decider {
 }
 
 impl TableAuthority for Decider {
-    fn cluster_table(&self) -> &ClusterTable {
-        self.inner().cluster_table()
+    fn table(&self) -> &Table {
+        self.inner().table()
     }
 
     fn next_epoch(&self) -> Epoch {
@@ -175,7 +175,7 @@ impl TableAuthority for Decider {
         self.inner_mut().knows(epoch)
     }
 
-    fn submit(&mut self, expected: Epoch, next: ClusterTable) -> Result<(), Conflict> {
+    fn submit(&mut self, expected: Epoch, next: Table) -> Result<(), Conflict> {
         self.inner_mut().submit(expected, next)
     }
 
@@ -198,34 +198,30 @@ mod tests {
 
     #[test]
     fn a_table_is_in_force_once_the_group_has_it() {
-        let mut group =
-            GroupAuthority::with_table(ClusterTable { epoch: 7, ..ClusterTable::default() }, 3);
-        let next = ClusterTable { epoch: 8, ..ClusterTable::default() };
+        let mut group = GroupAuthority::with_table(Table { epoch: 7, ..Table::default() }, 3);
+        let next = Table { epoch: 8, ..Table::default() };
         assert_eq!(group.submit(6, next.clone()), Err(Conflict));
         assert_eq!(group.submit(7, next.clone()), Ok(()));
         assert_eq!(group.take_unwritten(), Some((7, next.update_since(7))));
-        assert_eq!(
-            (group.take_unwritten(), group.watch(), group.cluster_table().epoch),
-            (None, None, 7)
-        );
+        assert_eq!((group.take_unwritten(), group.watch(), group.table().epoch), (None, None, 7));
         group.written(true);
-        assert_eq!((group.watch(), group.cluster_table().epoch), (Some(Decision::Decided), 8));
+        assert_eq!((group.watch(), group.table().epoch), (Some(Decision::Decided), 8));
     }
 
     #[test]
     fn the_first_table_founds_a_cluster() {
-        let mut group = GroupAuthority::with_table(ClusterTable::default(), 3);
-        group.submit(0, ClusterTable { epoch: 4, ..ClusterTable::default() }).unwrap();
+        let mut group = GroupAuthority::with_table(Table::default(), 3);
+        group.submit(0, Table { epoch: 4, ..Table::default() }).unwrap();
         let (_, update) = group.take_unwritten().unwrap();
         group.written(true);
-        assert_eq!(group.cluster_table().cluster, Some(ClusterId(3)));
+        assert_eq!(group.table().cluster, Some(ClusterId(3)));
         // The other voters learn it from the log.
-        assert_eq!(&ClusterTable::default().updated(&update).unwrap(), group.cluster_table());
+        assert_eq!(&Table::default().updated(&update).unwrap(), group.table());
     }
 
     #[test]
     fn a_confirmation_that_fails_is_begun_again() {
-        let mut group = GroupAuthority::with_table(ClusterTable::default(), 3);
+        let mut group = GroupAuthority::with_table(Table::default(), 3);
         assert_eq!((group.take_confirmation(), group.next_epoch()), (None, 4));
         let number = group.confirm_leadership();
         assert_eq!((group.take_confirmation(), group.take_confirmation()), (Some(number), None));
@@ -237,8 +233,7 @@ mod tests {
 
     #[test]
     fn a_table_that_the_group_never_decided_on_stops_it() {
-        let mut group =
-            GroupAuthority::with_table(ClusterTable { epoch: 7, ..ClusterTable::default() }, 3);
+        let mut group = GroupAuthority::with_table(Table { epoch: 7, ..Table::default() }, 3);
         let before = group.confirm_leadership();
         assert!(group.knows(7) && group.knows(9), "another leader may have it");
         // This confirmation began before the epoch was reported, so it proves nothing.

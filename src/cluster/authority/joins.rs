@@ -3,7 +3,7 @@
 use super::super::NODES_MAX;
 use super::super::ports::{Port, Ports};
 use super::super::rules::{DEBOUNCE_MAX_MS, DEBOUNCE_MS};
-use super::super::table::{ClusterTable, Member, NodeId};
+use super::super::table::{Member, NodeId, Table};
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::protocol::message::{Heartbeat, Role};
 use crate::cluster::table::placement::quotas;
@@ -13,7 +13,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns nodes that the table lacks, or whose entries have changed, once there have been no further changes for a
     /// while. While members are `leaving`, there is no delay: their keys might not fit into the others.
     pub(super) fn joining(&self, now_ms: u64, leaving: &[NodeId]) -> Vec<Member> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let differs = |peer: &&Peer| {
             let Heartbeat { id, role, leaving, sweeping, incarnation, .. } = peer.heartbeat;
             let known = table.number(id).and_then(|number| table.members.get(&number));
@@ -48,8 +48,8 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns how many slots each node should have according to its last heartbeat, including nodes that have not
     /// joined yet. A node that wants to leave should have none.
     pub(super) fn shares_due(&self, now_ms: u64) -> BTreeMap<NodeId, u16> {
-        let table = self.decider.cluster_table();
-        let mut next = ClusterTable { members: table.members.clone(), ..ClusterTable::default() };
+        let table = self.decider.table();
+        let mut next = Table { members: table.members.clone(), ..Table::default() };
         let is_node = |peer: &&Peer| peer.heartbeat.role == Role::Node && peer.was_heard();
         for peer in self.peers.values().filter(is_node) {
             match next.number(peer.heartbeat.id) {
@@ -76,7 +76,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns the nodes that want to join, and their client addresses. The caller finds out whether coordinators can
     /// connect to them.
     pub fn newcomers(&self, now_ms: u64) -> Vec<(NodeId, String)> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let members = table.members.values().chain(table.streams().map(|(_, it)| &it.standby));
         let members: BTreeSet<NodeId> = members.map(|member| member.id).collect();
         let is_new = |peer: &&Peer| {

@@ -2,7 +2,7 @@
 
 use super::super::SLOTS;
 use super::super::rules::COPY_STALL_MS;
-use super::super::table::{ClusterTable, NodeId};
+use super::super::table::{NodeId, Table};
 use super::Peer;
 use crate::cluster::protocol::message::{Copied, Move};
 use crate::cluster::table::placement::{Shares, give, quotas, take};
@@ -37,7 +37,7 @@ impl Default for Moves {
 }
 
 /// Returns how many slots each member should have. Those that want to leave should have none.
-pub(super) fn shares_wanted(table: &ClusterTable, leaving: &[NodeId]) -> Shares {
+pub(super) fn shares_wanted(table: &Table, leaving: &[NodeId]) -> Shares {
     let staying = table.members.iter().filter(|(_, member)| !leaving.contains(&member.id));
     let capacities = staying.map(|(&number, member)| (number, member.capacity)).collect();
     quotas(&capacities, &table.shares())
@@ -51,7 +51,7 @@ fn lack(number: u16, shares: &Shares, quotas: &Shares) -> u16 {
 
 impl Moves {
     /// Returns the moves that the table contains: slots between two owners. An authority starts with these.
-    pub(super) fn begun(table: &ClusterTable) -> Self {
+    pub(super) fn begun(table: &Table) -> Self {
         let mut moves = Moves::default();
         for (run, slot) in table.slots.iter() {
             let next = slot.next.and_then(|number| table.members.get(&number));
@@ -61,7 +61,7 @@ impl Moves {
     }
 
     /// Records where a member has copied keys of slots that it still owns. Its report may be very old.
-    pub(super) fn note(&mut self, table: &ClusterTable, from: NodeId, copied: &Copied) {
+    pub(super) fn note(&mut self, table: &Table, from: NodeId, copied: &Copied) {
         let Some(number) = table.number(from) else { return };
         for Move { slots, to } in copied.slots.iter().filter(|done| done.slots.end <= SLOTS as u16)
         {
@@ -110,7 +110,7 @@ impl Moves {
     /// Plans the moves for a table. Slots keep their planned next owner if possible, as it may have their keys already.
     /// A slot that its owner has already lost always goes there, even if that member has enough slots or wants to leave:
     /// nobody else has the keys.
-    pub(super) fn of_table(&self, table: &ClusterTable, leaving: &[NodeId]) -> Self {
+    pub(super) fn of_table(&self, table: &Table, leaving: &[NodeId]) -> Self {
         let (quotas, mut shares) = (shares_wanted(table, leaving), table.shares());
         let has_nobody = quotas.is_empty();
         let mut moves = Moves {
@@ -160,7 +160,7 @@ impl Moves {
     }
 
     /// Returns the members whose slots have other next owners than before.
-    pub(super) fn changed(&self, before: &Moves, table: &ClusterTable) -> Vec<NodeId> {
+    pub(super) fn changed(&self, before: &Moves, table: &Table) -> Vec<NodeId> {
         if self.to == before.to {
             return Vec::new();
         }
@@ -172,7 +172,7 @@ impl Moves {
     }
 
     /// Returns the slots that a member will lose.
-    pub(super) fn of(&self, table: &ClusterTable, id: NodeId) -> Vec<Move> {
+    pub(super) fn of(&self, table: &Table, id: NodeId) -> Vec<Move> {
         let Some(number) = table.number(id) else { return Vec::new() };
         let owned = table.owned_by(number);
         let moves = owned.flat_map(|(run, _)| self.to.within(run));
@@ -180,7 +180,7 @@ impl Moves {
     }
 
     /// Returns the planned owners of unowned slots, as far as these are still members.
-    pub(super) fn give(&self, free: &[Range<u16>], table: &ClusterTable) -> Vec<(Range<u16>, u16)> {
+    pub(super) fn give(&self, free: &[Range<u16>], table: &Table) -> Vec<(Range<u16>, u16)> {
         let runs = free.iter().flat_map(|run| self.to.within(run.clone()));
         runs.filter_map(|(run, to)| Some((run, table.number(to?)?))).collect()
     }
@@ -188,7 +188,7 @@ impl Moves {
     /// Returns whether a member still has to copy keys of slots that it will lose.
     pub(super) fn is_copying(
         &self,
-        table: &ClusterTable,
+        table: &Table,
         is_copied: impl Fn(u16, NodeId) -> bool,
     ) -> bool {
         table.slots.iter().any(|(run, slot)| {
@@ -225,7 +225,7 @@ mod tests {
         let id = |number| NodeId([number; 20]);
         let member =
             |number, capacity| Member { id: id(number), address: "h:1".to_owned(), capacity };
-        let mut table = ClusterTable::default();
+        let mut table = Table::default();
         for (number, run) in (0..).zip([0..5462, 5462..10923, 10923..16384]) {
             let owner = table.admit(member(number, 10));
             table.set_owner(run, Some(owner));

@@ -1,7 +1,7 @@
 //! Determines which nodes are standbys, and when their streams begin.
 
 use super::super::rules::{DEBOUNCE_MAX_MS, HEARTBEAT_MS, RETURN_MS};
-use super::super::table::{ClusterTable, Epoch, Member, NodeId};
+use super::super::table::{Epoch, Member, NodeId, Table};
 use super::matching::{Market, Site};
 use super::{Authority, Peer, TableAuthority};
 use crate::cluster::failover::pairs::{Report, Stream};
@@ -31,19 +31,15 @@ impl<T: TableAuthority> Authority<T> {
     pub(super) fn is_standby(&self, peer: &Peer) -> bool {
         let Heartbeat { id, ref address, .. } = peer.heartbeat;
         if peer.machine().is_some() {
-            return self.decider.cluster_table().number(id).is_none() && !self.is_due_as_owner(id);
+            return self.decider.table().number(id).is_none() && !self.is_due_as_owner(id);
         }
         peer.is_node()
-            && self.decider.cluster_table().is_standby(
-                id,
-                address,
-                peer.has_standby_flag() == Some(true),
-            )
+            && self.decider.table().is_standby(id, address, peer.has_standby_flag() == Some(true))
     }
 
     /// Returns a node's entry for the table. A takeover moves no slots, even if the standby has more memory.
     pub(super) fn entry(&self, peer: &Peer) -> Member {
-        let (table, mut entry) = (self.decider.cluster_table(), peer.member());
+        let (table, mut entry) = (self.decider.table(), peer.member());
         if table.pair_of(entry.id).is_some_and(|pair| pair.offered == Some(entry.capacity)) {
             entry.capacity = table.member(entry.id).map_or(entry.capacity, |it| it.capacity);
         }
@@ -53,7 +49,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Delays the next stream to the standby of one that is revoked.
     pub(super) fn note_revoked(&mut self, now_ms: u64, stream: &Stream) {
         self.pairing.calm_ms = now_ms + RETURN_MS;
-        let has_backlog = self.decider.cluster_table().has_tenures() && stream.is_in_sync;
+        let has_backlog = self.decider.table().has_tenures() && stream.is_in_sync;
         let peer = self.peers.get_mut(&stream.standby.id);
         if let Some(peer) = peer.filter(|it| it.heartbeat.incarnation == stream.standby_incarnation)
         {
@@ -66,7 +62,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Returns the next table, if owners should get standbys, or better ones.
-    pub(super) fn paired(&mut self, now_ms: u64) -> Option<ClusterTable> {
+    pub(super) fn paired(&mut self, now_ms: u64) -> Option<Table> {
         let is_wanted = Feature::Standbys.is_on_at(self.level) && !self.is_stopping();
         if !is_wanted || !self.peers.values().any(|peer| self.is_standby(peer)) {
             return None;
@@ -75,7 +71,7 @@ impl<T: TableAuthority> Authority<T> {
         if self.waiting_nodes(now_ms).any(|peer| now_ms < peer.changed_ms + DEBOUNCE_MAX_MS) {
             return None;
         }
-        if self.decider.cluster_table().members.is_empty() {
+        if self.decider.table().members.is_empty() {
             return self.without_roles(now_ms);
         }
         let (mut market, owners, standbys) = self.market(now_ms);
@@ -91,7 +87,7 @@ impl<T: TableAuthority> Authority<T> {
             (self.pairing.matched, self.pairing.market) = (market.matched(), market);
         }
         let Pairing { matched, calm_ms, .. } = &self.pairing;
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let standby = |at: usize| self.peers.get(&standbys[matched[at]?]);
         let is_ready = |&at: &usize| {
             standby(at).is_none_or(|peer| {
@@ -122,7 +118,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the nodes whose pairs may change now, and the ids of the owners and the standbys among them.
     fn market(&self, now_ms: u64) -> (Market, Vec<NodeId>, Vec<NodeId>) {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let is_settled = |report: &Report| !report.is_sealed && report.provenance.is_none();
         let able = |id| {
             self.up(id, now_ms)
@@ -161,7 +157,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Returns a table in which flags decide again, if only former owners are left.
-    fn without_roles(&self, now_ms: u64) -> Option<ClusterTable> {
+    fn without_roles(&self, now_ms: u64) -> Option<Table> {
         let mut up = self.peers.keys().filter_map(|&id| self.up(id, now_ms));
         let is_former = |peer: &Peer| {
             self.is_standby(peer)

@@ -19,7 +19,7 @@ pub(super) struct Parking {
 impl<T: TableAuthority> Authority<T> {
     /// Proposes to park the slots or to give them back, if it is time. Returns whether other changes have to wait.
     pub(super) fn plan_parking(&mut self, now_ms: u64) -> bool {
-        if self.decider.cluster_table().is_parked() {
+        if self.decider.table().is_parked() {
             self.moves = Moves::default();
             if !self.is_stopping() && self.are_nodes_back(now_ms) {
                 self.resume();
@@ -30,7 +30,7 @@ impl<T: TableAuthority> Authority<T> {
         if !self.is_ready_to_park() {
             return false;
         }
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         // Handovers and departures end first. Copies for other moves are given up, and made again later.
         let is_whole = table.slots.iter().all(|(_, slot)| table.served(slot).owner.is_some());
         let peers = || table.members.values().map(|member| self.up(member.id, now_ms));
@@ -51,7 +51,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the members that have slots, parked or not.
     pub(super) fn holders(&self) -> Vec<&Member> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let numbers: BTreeSet<u16> =
             table.slots.iter().filter_map(|(_, slot)| slot.owner.or(slot.parked_for())).collect();
         numbers.iter().filter_map(|number| table.members.get(number)).collect()
@@ -59,7 +59,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether each node has its keys in memory, or is given up. A node confirms the table only after loading.
     fn are_nodes_back(&mut self, now_ms: u64) -> bool {
-        let epoch = self.decider.cluster_table().epoch;
+        let epoch = self.decider.table().epoch;
         let (mut is_loading, mut missing) = (false, Vec::new());
         for &Member { id, .. } in self.holders() {
             match self.up(id, now_ms) {
@@ -87,7 +87,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     fn park(&mut self) {
-        let (table, epoch) = (self.decider.cluster_table(), self.decider.next_epoch());
+        let (table, epoch) = (self.decider.table(), self.decider.next_epoch());
         let releases = table.slots.iter().filter_map(|(slots, slot)| {
             Some(Release { slots, from: table.members.get(&slot.owner?)?.id, epoch })
         });
@@ -97,7 +97,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Missing nodes get their slots, too. The next table removes them like any lost node.
     fn resume(&mut self) {
-        let mut next = self.decider.cluster_table().resumed(self.decider.next_epoch());
+        let mut next = self.decider.table().resumed(self.decider.next_epoch());
         for member in next.members.values_mut() {
             if let Some(peer) = self.peers.get(&member.id) {
                 *member = self.entry(peer);

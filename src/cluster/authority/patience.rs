@@ -99,7 +99,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     pub(super) fn owner_fate(&self, id: NodeId, now_ms: u64) -> Fate {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let tenure = self.tenure(id);
         let in_stream = table.stream_from(id).filter(|_| self.rules.reborn);
         let incarnation =
@@ -164,7 +164,7 @@ impl<T: TableAuthority> Authority<T> {
         let may_have_stopped = || {
             let mut pairs = self
                 .decider
-                .cluster_table()
+                .table()
                 .streams()
                 .filter(|(_, it)| it.is_in_sync)
                 .map(|(owner, it)| [owner.id, it.standby.id]);
@@ -198,13 +198,13 @@ impl<T: TableAuthority> Authority<T> {
     pub(super) fn brings_exact_snapshot(&self, peer: &Peer) -> bool {
         let brought = peer.report.as_ref().and_then(|report| report.provenance.as_ref());
         brought.is_some_and(|it| {
-            it.is_exact(self.decider.cluster_table(), peer.heartbeat.id) || !self.rules.exact
+            it.is_exact(self.decider.table(), peer.heartbeat.id) || !self.rules.exact
         })
     }
 
     /// Returns whether a node has no past in the cluster. Others may just have swapped their addresses.
     fn is_new(&self, peer: &Peer) -> bool {
-        let (table, id) = (self.decider.cluster_table(), peer.heartbeat.id);
+        let (table, id) = (self.decider.table(), peer.heartbeat.id);
         peer.report.as_ref().is_some_and(|report| report.provenance.is_none())
             && table.tenure_of(id).is_none_or(|tenure| tenure.heir_of == 0)
             && table.stream_to(id).is_none()
@@ -243,7 +243,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a node that is being answered could get the slots of another one.
     pub(super) fn could_take(&self, peer: &Peer) -> bool {
-        let is_member = self.decider.cluster_table().number(peer.heartbeat.id).is_some();
+        let is_member = self.decider.table().number(peer.heartbeat.id).is_some();
         // A former owner becomes one again if no other is left.
         let is_able = is_member
             || (peer.has_standby_flag() == Some(false) || peer.machine().is_some())
@@ -256,7 +256,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the nodes of the table that are down, and their client addresses. The caller tries to connect to them.
     pub(crate) fn suspects(&self, now_ms: u64) -> Vec<(NodeId, String)> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let nodes = table.members.values().chain(table.streams().map(|(_, it)| &it.standby));
         let peers = nodes.filter_map(|node| self.peers.get(&node.id));
         let down = peers.filter(|peer| {
@@ -288,7 +288,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Ends the wait for an owner, and for its standby.
     pub(crate) fn abandon(&mut self, now_ms: u64, id: NodeId) -> Vec<Action> {
         self.catch_up(now_ms);
-        let standby = self.decider.cluster_table().stream_from(id).map(|stream| stream.standby.id);
+        let standby = self.decider.table().stream_from(id).map(|stream| stream.standby.id);
         for id in standby.into_iter().chain([id]) {
             if let Some(peer) = self.peers.get_mut(&id) {
                 peer.absence.is_abandoned = true;
@@ -299,7 +299,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Describes whom slots wait for, and how long, a sentence each.
     pub(crate) fn waits(&self, now_ms: u64) -> Vec<(NodeId, String)> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         if !table.has_tenures() || self.is_stopping() {
             return Vec::new();
         }
@@ -353,7 +353,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Describes the slots whose owner runs again, but is not admitted yet.
     pub(crate) fn starts(&self) -> Vec<(NodeId, String)> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let start = |(number, slots): (u16, u16)| {
             let Member { id, address, .. } = table.members.get(&number)?;
             let text = format!("{slots} slots wait for the node at {address}, which is starting");

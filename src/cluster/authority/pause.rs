@@ -93,7 +93,7 @@ impl<T: TableAuthority> Authority<T> {
     pub(super) fn knows_members(&self, now_ms: u64) -> bool {
         let is_back = |id: NodeId| self.peers.get(&id).is_some_and(|peer| self.pause.is_back(peer));
         self.pause.is_over(now_ms)
-            || self.decider.cluster_table().members.values().all(|member| is_back(member.id))
+            || self.decider.table().members.values().all(|member| is_back(member.id))
     }
 
     /// Returns whether a node's lease has certainly expired, and the node is not expected back soon.

@@ -1,7 +1,7 @@
 //! Calculates the next table: a pure function of the current one and the state of its members.
 
 use super::super::SLOTS;
-use super::super::table::{ClusterTable, Epoch, Member, NodeId, Slot};
+use super::super::table::{Epoch, Member, NodeId, Slot, Table};
 use super::moves::{Moves, shares_wanted};
 use crate::cluster::table::placement::{give, take};
 use std::ops::Range;
@@ -18,7 +18,7 @@ pub(super) struct Release {
 /// The input for the next table.
 pub(super) struct Situation<'a> {
     /// The current table.
-    pub(super) table: &'a ClusterTable,
+    pub(super) table: &'a Table,
     /// The epoch of the next table.
     pub(super) epoch: Epoch,
     /// Members that are lost, and whose leases have certainly expired.
@@ -42,7 +42,7 @@ pub(super) struct Situation<'a> {
 /// The next table.
 #[derive(Debug)]
 pub(super) struct Plan {
-    pub(super) table: ClusterTable,
+    pub(super) table: Table,
     /// The slots that it takes from live members.
     pub(super) releases: Vec<Release>,
     /// Whether it gives anybody slots that nobody had. Then it takes none: between two steps there is a time in which all slots
@@ -67,7 +67,7 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
         moves,
         is_copied,
     } = situation;
-    let mut next = ClusterTable { epoch, ..table.clone() };
+    let mut next = Table { epoch, ..table.clone() };
     for number in lost.iter().filter_map(|&id| table.number(id)) {
         table.owned_by(number).for_each(|(run, _)| next.set_owner(run, None));
         next.dismiss(number);
@@ -137,7 +137,7 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
 }
 
 /// Returns the slots without an owner that nobody has to give up first.
-pub(super) fn free(table: &ClusterTable, releases: &[Release]) -> Vec<Range<u16>> {
+pub(super) fn free(table: &Table, releases: &[Release]) -> Vec<Range<u16>> {
     let mut free = table.slots.clone();
     for release in releases {
         // Any owner will do to exclude the slots.
@@ -161,7 +161,7 @@ mod tests {
         Member { id: id(number), address: "h:1".to_owned(), capacity: 1 }
     }
 
-    fn quiet<'a>(table: &'a ClusterTable) -> Situation<'a> {
+    fn quiet<'a>(table: &'a Table) -> Situation<'a> {
         let epoch = table.epoch + 1;
         Situation {
             table,
@@ -178,8 +178,8 @@ mod tests {
     }
 
     /// Two members with all slots.
-    fn two() -> ClusterTable {
-        let table = ClusterTable::default();
+    fn two() -> Table {
+        let table = Table::default();
         plan(Situation { joining: vec![member(0), member(1)], ..quiet(&table) }).unwrap().table
     }
 
@@ -188,7 +188,7 @@ mod tests {
         let table = two();
         assert_eq!(table.shares().into_values().collect::<Vec<_>>(), [8192, 8192]);
         assert!(plan(quiet(&table)).is_none());
-        assert!(plan(quiet(&ClusterTable::default())).is_none());
+        assert!(plan(quiet(&Table::default())).is_none());
     }
 
     #[test]

@@ -26,8 +26,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the copy of a node, if that may ever be used.
     pub(super) fn copy<'a>(&self, peer: &'a Peer) -> Option<Offer<'a>> {
-        let (table, id, report) =
-            (self.decider.cluster_table(), peer.heartbeat.id, peer.report.as_ref()?);
+        let (table, id, report) = (self.decider.table(), peer.heartbeat.id, peer.report.as_ref()?);
         let copy = report.provenance.as_ref().or(report.copy.as_ref())?;
         let tenure = copy.successor(table, id)?;
         let role = table.stream_to(id).map_or(id, |(owner, _)| owner.id);
@@ -42,7 +41,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the newest copy of a member's keys. Of equal ones, it is the member's own.
     pub(super) fn best_offer(&self, id: NodeId, now_ms: u64) -> Option<Offer<'_>> {
-        let number = self.decider.cluster_table().number(id)?;
+        let number = self.decider.table().number(id)?;
         let up = self.peers.values().filter(|peer| !peer.is_down(now_ms));
         let offers =
             up.filter_map(|peer| self.offer(peer)).filter(|it| it.copy.lineage.0 == number);
@@ -58,15 +57,14 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns what has become of an owner, and of its standby in sync.
     pub(super) fn fates(&self, id: NodeId, now_ms: u64) -> [Fate; 2] {
-        let stream = self.decider.cluster_table().stream_from(id).filter(|it| it.is_in_sync);
+        let stream = self.decider.table().stream_from(id).filter(|it| it.is_in_sync);
         [self.owner_fate(id, now_ms), stream.map_or(Fate::Gone, |it| self.standby_fate(it, now_ms))]
     }
 
     /// Returns whether a node is to load a file that is not exact, or to keep it loaded.
     pub(crate) fn wants_copy(&self, id: NodeId, now_ms: u64) -> bool {
         let offer = self.peers.get(&id).and_then(|peer| self.offer(peer));
-        let member =
-            offer.and_then(|it| self.decider.cluster_table().members.get(&it.copy.lineage.0));
+        let member = offer.and_then(|it| self.decider.table().members.get(&it.copy.lineage.0));
         member.is_some_and(|member| !self.fates(member.id, now_ms).contains(&Fate::Present))
     }
 
@@ -74,8 +72,7 @@ impl<T: TableAuthority> Authority<T> {
     /// outdated copy waits for as long as the slots would.
     pub(super) fn offer_waits_ms(&self, offer: &Offer<'_>, away_ms: u64, now_ms: u64) -> u64 {
         let Offer { peer, copy, .. } = offer;
-        if !copy.is_current(self.decider.cluster_table(), peer.heartbeat.id) && self.rules.outdated
-        {
+        if !copy.is_current(self.decider.table(), peer.heartbeat.id) && self.rules.outdated {
             return away_ms;
         }
         // A log is as good as the other one, unless that has been synced more often.
@@ -87,7 +84,7 @@ impl<T: TableAuthority> Authority<T> {
     pub(super) fn plan_recoveries(&mut self, now_ms: u64) -> bool {
         let (mut next, mut lost) = (None, Vec::new());
         let has_offers = self.peers.values().any(|peer| self.offer(peer).is_some());
-        for (&number, owner) in self.decider.cluster_table().members.iter().filter(|_| has_offers) {
+        for (&number, owner) in self.decider.table().members.iter().filter(|_| has_offers) {
             let Some(offer) = self.best_offer(owner.id, now_ms) else { continue };
             let is_over = |fate: Fate| match fate {
                 Fate::Silent(ms) | Fate::Stopped(ms) => {

@@ -25,8 +25,7 @@ impl<T: TableAuthority> Authority<T> {
             let Some(machine) = peer.machine() else { continue };
             let (all, owners) = nodes.entry(machine).or_default();
             *all += 1;
-            *owners +=
-                usize::from(self.decider.cluster_table().number(peer.heartbeat.id).is_some());
+            *owners += usize::from(self.decider.table().number(peer.heartbeat.id).is_some());
         }
         nodes
             .into_iter()
@@ -37,7 +36,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the number of owners that are, or may be, on such machines.
     fn owners_of_machines(&self) -> usize {
-        let peers = self.decider.cluster_table().members.values().map(|it| self.peers.get(&it.id));
+        let peers = self.decider.table().members.values().map(|it| self.peers.get(&it.id));
         peers
             .filter(|peer| peer.is_none_or(|it| it.report.is_none() || it.machine().is_some()))
             .count()
@@ -45,7 +44,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a node of such a machine is to become an owner, as there are fewer of these than machines.
     pub(super) fn is_due_as_owner(&self, id: NodeId) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let is_idle = |id| table.number(id).is_none() && table.stream_to(id).is_none();
         if !is_idle(id) {
             return false;
@@ -71,7 +70,7 @@ impl<T: TableAuthority> Authority<T> {
     pub(crate) fn shrink(&mut self) {
         let machines = self.whole_machines();
         if self.retiring().is_none() && self.has_surplus_owners() {
-            let table = self.decider.cluster_table();
+            let table = self.decider.table();
             let rank = |id| {
                 let owners = *machines.get(self.peers.get(&id)?.machine()?)?;
                 (owners > 1).then_some((owners, !table.is_protected(id), id))
@@ -83,9 +82,8 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns that owner, unless a machine has come meanwhile.
     pub(super) fn retiring(&self) -> Option<NodeId> {
-        self.retiring.filter(|&id| {
-            self.decider.cluster_table().number(id).is_some() && self.has_surplus_owners()
-        })
+        self.retiring
+            .filter(|&id| self.decider.table().number(id).is_some() && self.has_surplus_owners())
     }
 
     /// Returns the state of a node's disk. The two nodes of a server share one, and the busier node notices first.
@@ -100,7 +98,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the owners whose disks fail, and whose standbys could accept the writes that they refuse.
     pub(crate) fn failing_owners(&self) -> Vec<NodeId> {
-        let streams = self.decider.cluster_table().streams();
+        let streams = self.decider.table().streams();
         let due = streams.filter(|(owner, stream)| {
             stream.is_in_sync
                 && !stream.is_switching
@@ -113,7 +111,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns an owner that should switch over, so that the owners are spread more evenly. It waits until all is calm.
     pub(crate) fn due_switchover(&self, now_ms: u64) -> Option<NodeId> {
-        let (table, machines) = (self.decider.cluster_table(), self.whole_machines());
+        let (table, machines) = (self.decider.table(), self.whole_machines());
         let is_calm = self.down.is_empty() && self.moves.is_empty() && self.releases.is_empty();
         let is_switching = table.streams().any(|(_, stream)| stream.is_switching);
         if machines.is_empty()

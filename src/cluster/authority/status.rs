@@ -9,7 +9,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns all members that it knows, and the changes under way. `own` is the member that this authority is part
     /// of.
     pub fn status(&self, now_ms: u64, own: NodeId) -> Status {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let (shares, due) = (table.shares(), self.shares_due(now_ms));
         let member = |peer: &Peer| {
             let heartbeat = &peer.heartbeat;

@@ -78,13 +78,13 @@ impl<T: TableAuthority> Authority<T> {
 
     fn is_in(&self, stop: &Stop, id: NodeId) -> bool {
         stop.own.as_ref().is_none_or(|own| own.contains(&id))
-            || self.decider.cluster_table().number(id).is_some()
+            || self.decider.table().number(id).is_some()
     }
 
     /// Calls off a stop that has not parked the slots yet, because no table can be decided.
     pub(crate) fn cannot_park(&mut self, problem: String) {
         // With tenures, a stop needs no further table.
-        if self.decider.cluster_table().has_tenures() && self.proposal.is_none() {
+        if self.decider.table().has_tenures() && self.proposal.is_none() {
             return;
         }
         if let Some(stop) = self.stop.as_mut().filter(|it| it.progress.phase == Phase::Preparing) {
@@ -114,7 +114,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether the nodes seal for a stop. No table changes meanwhile, so that all snapshots stay exact.
     pub(super) fn is_sealing(&self) -> bool {
-        self.is_ready_to_park() && self.decider.cluster_table().has_tenures()
+        self.is_ready_to_park() && self.decider.table().has_tenures()
     }
 
     /// Advances the stop. Returns what to tell all members, if there is one.
@@ -142,7 +142,7 @@ impl<T: TableAuthority> Authority<T> {
         if self.refused.is_some() {
             return stop.fail("the leader refuses to decide".to_owned());
         }
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         stop.is_checked = true;
         for (&id, peer) in &self.peers {
             if !self.is_in(stop, id) {
@@ -194,7 +194,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Waits until all snapshots are on disk.
     fn check_saves(&mut self, stop: &mut Stop, now_ms: u64) {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let epoch = if table.has_tenures() { stop.progress.number.into() } else { table.epoch };
         let has_saved =
             |id| stop.answers.get(&id).is_some_and(|it| it.epoch == epoch && it.is_saved);

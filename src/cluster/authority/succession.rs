@@ -37,11 +37,11 @@ impl<T: TableAuthority> Authority<T> {
         authority.releases = authority.unsettled();
         for (&id, peer) in &authority.peers {
             if let Some(copied) = &peer.heartbeat.copied {
-                authority.moves.note(authority.decider.cluster_table(), id, copied);
+                authority.moves.note(authority.decider.table(), id, copied);
             }
         }
         let leaving = authority.leaving(now_ms);
-        authority.moves = authority.moves.of_table(authority.decider.cluster_table(), &leaving);
+        authority.moves = authority.moves.of_table(authority.decider.table(), &leaving);
         authority.moves.since_ms = now_ms;
         authority
     }
@@ -55,7 +55,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns the slots between two owners. If the table does not say who had them, every member has to confirm the
     /// table that took them.
     pub(super) fn unsettled(&self) -> Vec<Release> {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         if table.has_tenures() {
             return self.unconfirmed_gifts();
         }

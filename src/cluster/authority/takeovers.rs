@@ -1,7 +1,7 @@
 //! Determines what becomes of streams: they get in sync, are revoked, or end with a takeover.
 
 use super::super::rules::{HEARTBEAT_MS, LAST_NODE_MS, STEP_MS};
-use super::super::table::{ClusterTable, Member, NodeId};
+use super::super::table::{Member, NodeId, Table};
 use super::pairing::new_stream;
 use super::patience::Fate;
 use super::patience::Rank;
@@ -26,7 +26,7 @@ enum Change {
 impl<T: TableAuthority> Authority<T> {
     /// Proposes a table if streams have to change. Returns whether it has. Clients wait for most of these.
     pub(super) fn plan_streams(&mut self, now_ms: u64) -> bool {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let changes = table.pairs().filter_map(|(number, owner, pair)| {
             let stream = pair.stream.as_ref()?;
             Some((self.change(now_ms, owner.id, stream)?, number, owner.clone(), stream.clone()))
@@ -107,7 +107,7 @@ impl<T: TableAuthority> Authority<T> {
         } else {
             // Handovers end first: they would have to be repeated. Suspended ones may never end.
             let is_handing_over = || {
-                let table = self.decider.cluster_table();
+                let table = self.decider.table();
                 let suspended = table.suspended_slots(&self.down);
                 let unowned = table.slots.iter().filter(|(_, slot)| slot.owner.is_none());
                 unowned.flat_map(|(run, _)| run).any(|slot| !suspended.has(slot))
@@ -146,7 +146,7 @@ impl<T: TableAuthority> Authority<T> {
 
     fn promote(
         &self,
-        next: &mut ClusterTable,
+        next: &mut Table,
         number: u16,
         owner: &Member,
         stream: &Stream,
@@ -166,7 +166,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Makes an owner a standby, and its heir an owner, whatever their flags.
-    pub(super) fn swap_roles(&self, next: &mut ClusterTable, owner: &Member, heir: &Member) {
+    pub(super) fn swap_roles(&self, next: &mut Table, owner: &Member, heir: &Member) {
         for (node, is_standby) in [(owner, true), (heir, false)] {
             let flag = self.peers.get(&node.id).and_then(Peer::has_standby_flag);
             next.keep_role(node, (flag != Some(is_standby)).then_some(is_standby));
@@ -175,7 +175,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns whether a member's standby can take over, now or when it is heard again.
     pub(super) fn has_heir(&self, id: NodeId, now_ms: u64) -> bool {
-        let stream = self.decider.cluster_table().stream_from(id);
+        let stream = self.decider.table().stream_from(id);
         let is_there = |stream| self.standby_fate(stream, now_ms) != Fate::Gone;
         stream.is_some_and(|it| (it.is_in_sync || !self.rules.sync) && is_there(it))
     }
@@ -183,7 +183,7 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns whether the last heartbeat of a member tells what it has done with the slots of its number.
     pub(super) fn is_in_charge(&self, peer: &Peer) -> bool {
         let id = peer.heartbeat.id;
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         let since = table.pair_of(id).map_or(0, |pair| pair.since);
         let since = since.max(table.tenure_of(id).map_or(0, |tenure| tenure.since));
         peer.report.is_some() && peer.heartbeat.epoch >= since && !self.is_restarted(id)
@@ -191,7 +191,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns what slots between two owners wait for: any member that is not in charge yet may have their keys.
     pub(super) fn awaited(&self, lost: &[NodeId]) -> Vec<Release> {
-        let (table, mut releases) = (self.decider.cluster_table(), self.releases.clone());
+        let (table, mut releases) = (self.decider.table(), self.releases.clone());
         if table.has_tenures() {
             releases = self.unconfirmed_gifts();
             releases.retain(|release| !lost.contains(&release.from));
@@ -215,7 +215,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the slots between two owners whose last one has not said what has become of their keys.
     pub(super) fn unconfirmed_gifts(&self) -> Vec<Release> {
-        let (table, mut releases) = (self.decider.cluster_table(), Vec::new());
+        let (table, mut releases) = (self.decider.table(), Vec::new());
         for (run, number) in table.givers() {
             let Some(&Member { id: from, .. }) = table.members.get(number) else { continue };
             let peer =
@@ -231,7 +231,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Proposes to give slots back whose handover has failed. Returns whether there are any.
     pub(super) fn give_back(&mut self, now_ms: u64, awaited: &[Release], lost: &[NodeId]) -> bool {
-        let (table, mut next) = (self.decider.cluster_table(), None);
+        let (table, mut next) = (self.decider.table(), None);
         for (&number, member) in table.members.iter().filter(|(_, it)| !lost.contains(&it.id)) {
             let report = self.peers.get(&member.id).and_then(|peer| peer.report.as_ref());
             let Some(report) = report.filter(|it| self.rules.back && !it.kept.is_empty()) else {
@@ -255,7 +255,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Lets the nodes that the newest table has promoted take the place of their owners in moves.
     pub(super) fn follow_takeovers(&mut self, now_ms: u64) {
-        let table = self.decider.cluster_table();
+        let table = self.decider.table();
         for (_, heir, pair) in table.pairs() {
             if let Some(takeover) = pair.takeovers.last().filter(|it| it.epoch == table.epoch) {
                 self.releases.retain(|release| release.from != takeover.from);
@@ -267,7 +267,7 @@ impl<T: TableAuthority> Authority<T> {
 }
 
 /// Returns the nodes of the streams and tenures that differ between two tables.
-pub(super) fn concerned(last: &ClusterTable, next: &ClusterTable) -> Vec<NodeId> {
+pub(super) fn concerned(last: &Table, next: &Table) -> Vec<NodeId> {
     let members = next.members.values().map(|member| member.id);
     let mut nodes: Vec<NodeId> =
         members.filter(|&id| last.tenure_of(id) != next.tenure_of(id)).collect();

@@ -4,7 +4,7 @@ use super::super::NODES_MAX;
 use super::super::ports::{Port, Ports};
 use super::super::rules::{DEBOUNCE_MAX_MS, DEBOUNCE_MS, LEASE_MS, MARGIN_MS, STEP_SLOTS};
 use super::super::status::MemberStatus;
-use super::super::table::{ClusterTable, Member, NodeId};
+use super::super::table::{Member, NodeId, Table};
 use super::*;
 use crate::cluster::protocol::message::{Copied, Grant, Heartbeat, Role};
 use std::ops::Range;
@@ -26,8 +26,8 @@ fn id(number: u8) -> NodeId {
 }
 
 /// A table in which node 1 owns all slots.
-fn with_one_owner() -> ClusterTable {
-    let mut table = ClusterTable { epoch: 5, ..ClusterTable::default() };
+fn with_one_owner() -> Table {
+    let mut table = Table { epoch: 5, ..Table::default() };
     let number = table.admit(Member { id: id(1), address: "h:1".to_owned(), capacity: 1 << 30 });
     table.set_owner(0..16384, Some(number));
     table
@@ -40,7 +40,7 @@ struct Tester {
 }
 
 impl Tester {
-    fn new(table: ClusterTable) -> Self {
+    fn new(table: Table) -> Self {
         Tester {
             authority: Authority::new(FileAuthority::with_table(table, 0), STEP_SLOTS, 0),
             beats: 0,
@@ -49,7 +49,7 @@ impl Tester {
 
     /// Creates one with members 1 and 2 that have leases, at [`BEGIN`].
     fn with_two() -> Self {
-        let mut tester = Tester::new(ClusterTable::default());
+        let mut tester = Tester::new(Table::default());
         for time in [BEGIN - 1100, BEGIN] {
             tester.beat_all(time, 1..3);
         }
@@ -62,8 +62,8 @@ impl Tester {
         tester
     }
 
-    fn table(&mut self) -> &ClusterTable {
-        self.authority.decider().cluster_table()
+    fn table(&mut self) -> &Table {
+        self.authority.decider().table()
     }
 
     /// Performs all pending writes.
@@ -151,7 +151,7 @@ fn granted(actions: Vec<Action>) -> Option<Grant> {
 
 #[test]
 fn a_start_waits_for_the_leases_of_the_last_life() {
-    let mut tester = Tester::new(ClusterTable::default());
+    let mut tester = Tester::new(Table::default());
     assert_eq!(tester.beat(BEGIN - 1, 1), None);
     let news = tester.authority.tick(BEGIN);
     assert_eq!(news, [Action::News(id(1), 0)]);
@@ -159,10 +159,7 @@ fn a_start_waits_for_the_leases_of_the_last_life() {
     assert_eq!((grant.sent_ms, grant.lease_ms, grant.incarnation), (BEGIN + 10, LEASE_MS, 1));
     // Coordinators get their answer at once, without a lease.
     let coordinator = |heartbeat: &mut Heartbeat| heartbeat.role = Role::Coordinator;
-    assert_eq!(
-        Tester::new(ClusterTable::default()).beat_with(1, 3, coordinator).unwrap().lease_ms,
-        0
-    );
+    assert_eq!(Tester::new(Table::default()).beat_with(1, 3, coordinator).unwrap().lease_ms, 0);
 }
 
 #[test]
@@ -339,10 +336,7 @@ fn refuses_to_go_on_with_an_old_file() {
 
 #[test]
 fn a_table_stays_valid_when_another_authority_appears() {
-    assert!(
-        !Tester::new(ClusterTable::default()).authority.has_valid_table(),
-        "it has decided nothing"
-    );
+    assert!(!Tester::new(Table::default()).authority.has_valid_table(), "it has decided nothing");
     let mut tester = Tester::with_two();
     let (file, foreign) = (tester.table().clone(), tester.table().epoch + 1000);
     assert!(tester.authority.has_valid_table());
@@ -426,7 +420,7 @@ fn confirm(authority: &mut Authority<GroupAuthority>, now_ms: u64) -> Option<Vec
 
 #[test]
 fn a_group_confirms_its_leader_once_for_several_heartbeats() {
-    let (mut tester, group) = (Tester::new(ClusterTable::default()), with_one_owner());
+    let (mut tester, group) = (Tester::new(Table::default()), with_one_owner());
     let mut authority = Authority::new(GroupAuthority::with_table(group, 0), STEP_SLOTS, 0);
     let mut beat = |authority: &mut Authority<_>, now_ms, node, epoch| {
         let role = if node == 1 { Role::Node } else { Role::Coordinator };

@@ -4,7 +4,7 @@ use super::tenures::Provenance;
 use crate::cluster::table::annex::{Annex, KeptRole, Pair};
 pub(crate) use crate::cluster::table::annex::{Stream, Takeover};
 use crate::cluster::table::runs::SlotRuns;
-use crate::cluster::table::{ClusterTable, Epoch, Member, NodeId, Slot};
+use crate::cluster::table::{Epoch, Member, NodeId, Slot, Table};
 use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -131,7 +131,7 @@ impl Annex {
     }
 }
 
-impl ClusterTable {
+impl Table {
     fn pair(&self, number: u16) -> Option<&Pair> {
         self.annex.as_ref()?.pairs.get(&number)
     }
@@ -228,7 +228,7 @@ impl ClusterTable {
     }
 
     /// Forgets what members offered when they took over, if their shares have changed since an earlier table.
-    pub(crate) fn forget_offers(&mut self, before: &ClusterTable) {
+    pub(crate) fn forget_offers(&mut self, before: &Table) {
         let is_changed = |id, capacity| before.member(id).is_some_and(|it| it.capacity != capacity);
         let changed = self.members.iter().filter(|(_, it)| is_changed(it.id, it.capacity));
         let changed =

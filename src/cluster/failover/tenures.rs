@@ -4,7 +4,7 @@
 
 use crate::cluster::table::annex::Gap;
 pub(crate) use crate::cluster::table::annex::Tenure;
-use crate::cluster::table::{ClusterId, ClusterTable, Epoch, NodeId, Slot};
+use crate::cluster::table::{ClusterId, Epoch, NodeId, Slot, Table};
 use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -48,7 +48,7 @@ pub(crate) struct Provenance {
 
 impl Provenance {
     /// Returns whether it has every write that was acknowledged or read, for the node that brings it.
-    pub(crate) fn is_exact(&self, table: &ClusterTable, node: NodeId) -> bool {
+    pub(crate) fn is_exact(&self, table: &Table, node: NodeId) -> bool {
         self.named(table, node).is_some_and(|(incarnation, logs)| {
             // A log that was turned off on a failing disk may still be there.
             let is_whole = self.source == Source::Final || self.source == Source::SyncedLog && logs;
@@ -57,12 +57,12 @@ impl Provenance {
     }
 
     /// Returns whether the table names its tenure, or its stream as in sync.
-    pub(crate) fn is_current(&self, table: &ClusterTable, node: NodeId) -> bool {
+    pub(crate) fn is_current(&self, table: &Table, node: NodeId) -> bool {
         self.named(table, node).is_some()
     }
 
     /// Returns the incarnation that the table has for that tenure or stream, and whether it keeps a log.
-    fn named(&self, table: &ClusterTable, node: NodeId) -> Option<(u64, bool)> {
+    fn named(&self, table: &Table, node: NodeId) -> Option<(u64, bool)> {
         let tenure =
             table.tenure_of(node).filter(|it| [it.since, it.heir_of].contains(&self.basis));
         let stream =
@@ -73,7 +73,7 @@ impl Provenance {
     }
 
     /// Returns the tenure that has its lineage now, unless the keys have been given up since.
-    pub(crate) fn successor(&self, table: &ClusterTable, node: NodeId) -> Option<Tenure> {
+    pub(crate) fn successor(&self, table: &Table, node: NodeId) -> Option<Tenure> {
         let tenure = table.tenure_at(self.lineage.0).filter(|it| it.origin == self.lineage.1);
         tenure.filter(|_| (self.cluster, self.node) == (table.cluster, node))
     }
@@ -95,7 +95,7 @@ impl Provenance {
     }
 
     /// Explains why it is not loaded.
-    pub(crate) fn why_void(&self, table: &ClusterTable, node: NodeId) -> &'static str {
+    pub(crate) fn why_void(&self, table: &Table, node: NodeId) -> &'static str {
         let why = why_void((self.cluster, self.node), table, node);
         let is_owner = table.number(node) == Some(self.lineage.0);
         let is_alone = is_owner && !table.is_protected(node);
@@ -113,7 +113,7 @@ impl Provenance {
 /// Explains why a node may not load the final snapshot that a `writer` in some cluster has left.
 pub(crate) fn why_void(
     (cluster, writer): (Option<ClusterId>, NodeId),
-    table: &ClusterTable,
+    table: &Table,
     node: NodeId,
 ) -> &'static str {
     if cluster != table.cluster {
@@ -132,7 +132,7 @@ impl Tenure {
     }
 }
 
-impl ClusterTable {
+impl Table {
     pub(crate) fn has_tenures(&self) -> bool {
         self.annex.as_ref().is_some_and(|annex| !annex.tenures.is_empty())
     }
@@ -194,7 +194,7 @@ impl ClusterTable {
     }
 
     /// Records the [givers](Self::givers) for the table that follows `last`.
-    pub(crate) fn note_givers(&mut self, last: &ClusterTable) {
+    pub(crate) fn note_givers(&mut self, last: &Table) {
         let mut givers = Vec::new();
         for (run, _) in self.slots.iter().filter(|(_, slot)| slot.owner.is_none()) {
             let taken = last.slots.within(run.clone());

@@ -1,6 +1,6 @@
 //! A node's part in a pair, as the owner or as the standby.
 
-use super::super::table::{ClusterTable, Epoch, Member};
+use super::super::table::{Epoch, Member, Table};
 use super::{Action, Lease};
 use crate::cluster::failover::pairs::{Duty, Heritage, Report, Stream};
 use crate::cluster::table::runs::SlotRuns;
@@ -132,7 +132,7 @@ impl Lease {
     }
 
     /// Notices that a new table has promoted or replaced this node, which had another duty under the `last` one.
-    pub(super) fn follow_pairs(&mut self, last: &ClusterTable, duty: &Duty) {
+    pub(super) fn follow_pairs(&mut self, last: &Table, duty: &Duty) {
         let (id, table) = (self.identity.id, &self.table);
         self.report.kept.retain(|(run, epoch)| {
             table.slots.within(run.clone()).any(|(_, slot)| slot.since == *epoch)

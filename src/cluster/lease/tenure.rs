@@ -1,6 +1,6 @@
 //! The beginning and the end of a node's process: with a file, or without.
 
-use super::super::table::{ClusterTable, Epoch, NodeId};
+use super::super::table::{Epoch, NodeId, Table};
 use super::fence::Fence;
 use super::{Action, Identity, Lease};
 use crate::cluster::failover::pairs::{Disk, Duty, Report};
@@ -162,8 +162,7 @@ impl Lease {
             return false;
         }
         let Some(brought) = &self.report.provenance else { return true };
-        let table =
-            grant.update.as_ref().and_then(|update| ClusterTable::default().updated(update).ok());
+        let table = grant.update.as_ref().and_then(|update| Table::default().updated(update).ok());
         let Some(table) = table.filter(|it| it.epoch > 0 && !matches!(self.verdict, Some(Err(_))))
         else {
             return false;
@@ -179,13 +178,13 @@ impl Lease {
     }
 
     /// Returns whether a table has admitted this process with the keys of a tenure or a stream.
-    pub(super) fn is_heir(&self, table: &ClusterTable, of: Epoch) -> bool {
+    pub(super) fn is_heir(&self, table: &Table, of: Epoch) -> bool {
         let tenure = table.tenure_of(self.identity.id);
         tenure.is_some_and(|it| (it.incarnation, it.heir_of) == (self.identity.incarnation, of))
     }
 
     /// Notices that the table after the `last` one has begun or ended the tenure of this process.
-    pub(super) fn follow_tenure(&mut self, last: &ClusterTable) {
+    pub(super) fn follow_tenure(&mut self, last: &Table) {
         if let Some(brought) = self.report.provenance.take() {
             (self.promotion, self.verdict) = (Some(brought.basis), None);
             self.report.is_loaded = false;

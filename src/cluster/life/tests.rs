@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::cluster::failover::pairs::Stream;
-use crate::cluster::{ClusterTable, Grant, Identity, Member, NodeId, SLOTS};
+use crate::cluster::{Grant, Identity, Member, NodeId, SLOTS, Table};
 
 const ROOMY: Outlook = Outlook { keeps_majority: true, expects_standby: false, has_room: true };
 
 /// Returns the lease of an owner, with a standby that is in sync or not, or without one.
 fn owner(is_in_sync: Option<bool>) -> Lease {
     let member = |it: u8| Member { id: NodeId([it; 20]), address: format!("h:{it}"), capacity: 1 };
-    let mut table = ClusterTable { epoch: 1, ..ClusterTable::default() };
+    let mut table = Table { epoch: 1, ..Table::default() };
     table.members.extend([(0, member(0)), (1, member(1))]);
     table.set_owner(0..SLOTS as u16, Some(0));
     table.begin_tenure(0, (1, true, true), 0);

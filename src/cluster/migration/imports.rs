@@ -19,7 +19,7 @@
 //! the keys of all slots that are not complete.
 
 use crate::cluster::table::runs::SlotRuns;
-use crate::cluster::table::{ClusterTable, Epoch, Slot};
+use crate::cluster::table::{Epoch, Slot, Table};
 use crate::slot::SlotSet;
 use crate::store::DbSet;
 use std::collections::BTreeMap;
@@ -328,7 +328,7 @@ impl Imports {
         &self,
         is_there: impl Fn(u64) -> bool,
         own: Option<u16>,
-        table: &ClusterTable,
+        table: &Table,
     ) -> SlotSet {
         let mut state = self.state();
         let mut gone = SlotSet::default();

@@ -1,8 +1,8 @@
 //! A coordinator's process with its clients. One of them contains the authority.
 
 use super::super::{
-    Authority, AuthorityAction, ClusterTable, Epoch, FileAuthority, Follower, Heartbeat, Identity,
-    Retry, Role, Route, Slot, TableAuthority,
+    Authority, AuthorityAction, Epoch, FileAuthority, Follower, Heartbeat, Identity, Retry, Role,
+    Route, Slot, Table, TableAuthority,
 };
 use super::Message;
 use super::history::{Kind, Op, Outcome};
@@ -88,7 +88,7 @@ impl World {
         let actions = act(authority, now_ms);
         let unwritten = authority.decider().next_to_write().cloned();
         if let Some(next) = &unwritten {
-            let before = authority.decider().cluster_table().clone();
+            let before = authority.decider().table().clone();
             self.trace(|| describe(next, &self.slots));
             self.note_losses(&before, next);
             match before.has_tenures() {
@@ -150,7 +150,7 @@ impl World {
             authority.tick(now_ms)
         });
         let head = self.coordinator(process).authority.as_mut();
-        let newest = head.map_or(0, |authority| authority.decider().cluster_table().epoch);
+        let newest = head.map_or(0, |authority| authority.decider().table().epoch);
         self.newest = self.newest.max(newest);
     }
 
@@ -234,11 +234,9 @@ impl World {
         let Some(pending) = self.coordinator(process).pending.get(&op) else { return };
         let has_waited = now - pending.begin >= WAIT_US;
         let follower = &self.coordinator(process).follower;
-        let (route, epoch) = (follower.route(slot), follower.cluster_table().epoch);
+        let (route, epoch) = (follower.route(slot), follower.table().epoch);
         let target = match route {
-            Route::To(number) => {
-                follower.cluster_table().members.get(&number).map(|member| member.id)
-            }
+            Route::To(number) => follower.table().members.get(&number).map(|member| member.id),
             _ => None,
         };
         match (route, target) {
@@ -320,7 +318,7 @@ impl World {
 }
 
 /// Describes a table by hosts: the members with their tenures and standbys, and the owner of each key.
-fn describe(table: &ClusterTable, slots: &[u16]) -> String {
+fn describe(table: &Table, slots: &[u16]) -> String {
     let host = |number: Option<u16>| Some(table.members.get(&number?)?.id.0[0]);
     let member = |&number: &u16| {
         let tenure = table.tenure_at(number).map(|it| (it.incarnation, it.heir_of % 1000));

@@ -377,8 +377,8 @@ impl World {
         let knows = |&at: &usize| {
             let process = &self.processes[at];
             let epoch = match (&process.node, &process.coordinator) {
-                (Some(node), _) => node.lease.cluster_table().epoch,
-                (_, Some(coordinator)) => coordinator.follower.cluster_table().epoch,
+                (Some(node), _) => node.lease.table().epoch,
+                (_, Some(coordinator)) => coordinator.follower.table().epoch,
                 _ => 0,
             };
             process.frozen_until <= self.now && epoch == self.newest

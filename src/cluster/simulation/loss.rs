@@ -5,7 +5,7 @@
 //! timeout has passed. Below feature level 2, it may if their node was killed, frozen, cut off or asked to leave; but not
 //! if only the authority itself was paused.
 
-use super::super::{ClusterTable, NodeId, Slot};
+use super::super::{NodeId, Slot, Table};
 use super::world::{Process, World};
 
 /// A fault that ended this long ago has no effect any more, because three heartbeats have arrived since.
@@ -37,7 +37,7 @@ impl World {
     }
 
     /// Excuses the loss of a member's keys, and of those that may be on their way from or to it.
-    fn excuse(&mut self, table: &ClusterTable, number: u16) {
+    fn excuse(&mut self, table: &Table, number: u16) {
         for (key, &slot) in self.slots.iter().enumerate() {
             let Slot { owner, next, .. } = table.slots.get(slot);
             let gives = table.givers().iter().any(|(run, by)| run.contains(&slot) && *by == number);
@@ -51,23 +51,21 @@ impl World {
 
     /// Records an empty process that finds itself a member, without a standby in sync.
     pub(super) fn note_empty(&mut self, process: usize) {
-        let (id, table) = (
-            self.id(self.processes[process].host),
-            self.node(process).lease.cluster_table().clone(),
-        );
+        let (id, table) =
+            (self.id(self.processes[process].host), self.node(process).lease.table().clone());
         if let Some(number) = table.number(id).filter(|_| !table.is_protected(id)) {
             self.excuse(&table, number);
         }
     }
 
     /// Records members that have failed without a standby in sync, or together with it.
-    pub(super) fn note_unprotected(&mut self, before: &ClusterTable, next: &ClusterTable) {
+    pub(super) fn note_unprotected(&mut self, before: &Table, next: &Table) {
         for (&number, member) in &before.members {
             let is_replaced =
                 next.takeovers(number).last().is_some_and(|it| it.epoch == next.epoch);
             let process = self.current[self.host(member.id)];
             let is_empty =
-                process.is_none_or(|process| self.node(process).lease.cluster_table().epoch == 0);
+                process.is_none_or(|process| self.node(process).lease.table().epoch == 0);
             let has_failed = is_empty || next.number(member.id).is_none();
             let is_protected =
                 before.stream(number).filter(|it| it.is_in_sync).is_some_and(|stream| {
@@ -80,7 +78,7 @@ impl World {
     }
 
     /// Records the members whose keys the next table gives up, and whether it may.
-    pub(super) fn note_ended_tenures(&mut self, before: &ClusterTable, next: &ClusterTable) {
+    pub(super) fn note_ended_tenures(&mut self, before: &Table, next: &Table) {
         for (&number, member) in &before.members {
             let Some(tenure) = before.tenure_of(member.id) else { continue };
             let successor =
@@ -105,7 +103,7 @@ impl World {
     }
 
     /// Returns whether a process, or its snapshot, has keys that the authority has not waited for long enough.
-    fn must_wait_for(&self, table: &ClusterTable, id: NodeId, incarnation: u64) -> bool {
+    fn must_wait_for(&self, table: &Table, id: NodeId, incarnation: u64) -> bool {
         let host = self.host(id);
         let later =
             self.processes.iter().filter(|it| it.host == host && it.incarnation > incarnation);
@@ -133,7 +131,7 @@ impl World {
     }
 
     /// Records nodes without a fault that the next table removes, or that it denies slots whose keys they have.
-    pub(super) fn note_losses(&mut self, before: &ClusterTable, next: &ClusterTable) {
+    pub(super) fn note_losses(&mut self, before: &Table, next: &Table) {
         let given_up = before.members.values().filter(|member| next.number(member.id).is_none());
         let mut hosts: Vec<usize> = given_up.map(|member| self.host(member.id)).collect();
         hosts.retain(|&host| !self.is_leaving[host] && !before.has_tenures());

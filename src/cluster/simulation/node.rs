@@ -242,7 +242,7 @@ impl World {
             return;
         }
         let (op, trap) = (request.op, node.trap.take());
-        let table = node.lease.cluster_table();
+        let table = node.lease.table();
         let Slot { owner, since, .. } = table.slots.get(slot);
         let takeover = owner.and_then(|number| table.takeovers(number).last());
         let turn = since.max(takeover.map_or(0, |it| it.epoch));

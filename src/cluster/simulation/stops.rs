@@ -115,7 +115,7 @@ impl World {
         let is_closing = !stays && self.now >= deadline;
         let node_timeout_ms = self.config.timeouts_us.0 / 1000;
         let node = self.node(process);
-        let (table, report) = (node.lease.cluster_table(), node.lease.report());
+        let (table, report) = (node.lease.table(), node.lease.report());
         Facts {
             now_ms,
             is_ending: !stays,

@@ -263,7 +263,7 @@ impl World {
                 Data::Import { taken, copies, admission, forbids_eviction },
                 Duty::Serve | Duty::Send { .. },
             ) => {
-                let is_replaced = node.lease.cluster_table().epoch < admission;
+                let is_replaced = node.lease.table().epoch < admission;
                 let closed = node.lease.closed_to_imports();
                 if is_replaced && self.config.pairs.addressed {
                     return;
@@ -320,7 +320,7 @@ impl World {
         let taken = std::mem::take(&mut node.leaving);
         node.replication.handover = Some((taken.clone(), taken.clone(), deadline));
         for run in taken {
-            let table = self.node(process).lease.cluster_table();
+            let table = self.node(process).lease.table();
             let next =
                 table.slots.get(run.0.start).next.and_then(|it| Some(table.members.get(&it)?.id));
             let admission = next.map_or(0, |id| table.admission_of(id));

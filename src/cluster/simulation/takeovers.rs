@@ -1,6 +1,6 @@
 //! Random histories with standbys: no read is stale, and no write is lost while a standby is in sync.
 
-use super::super::ClusterTable;
+use super::super::Table;
 use super::config::Pairs;
 use super::fault::{Fault, KINDS};
 use super::history::{Outcome, lost_writes, out_of_turn, stale_reads};
@@ -30,7 +30,7 @@ impl World {
         self.at(time, Event::Fault(fault));
     }
 
-    fn table(&self) -> &ClusterTable {
+    fn table(&self) -> &Table {
         self.files.last().unwrap()
     }
 

@@ -1,8 +1,8 @@
 //! The world: hosts, their processes, a network, a disk, and the queue of events.
 
 use super::super::{
-    Authority, ClusterTable, FileAuthority, HEARTBEAT_GAP_MS, Heartbeat, Identity, NodeId,
-    STEP_SLOTS, TICK_MS,
+    Authority, FileAuthority, HEARTBEAT_GAP_MS, Heartbeat, Identity, NodeId, STEP_SLOTS, TICK_MS,
+    Table,
 };
 use super::Message;
 pub(super) use super::config::Config;
@@ -161,8 +161,8 @@ pub(super) struct World {
     pub(super) slow: (u64, u64),
     pub(super) disk_max_us: u64,
     /// Every state of the epoch file, and the table being written.
-    pub(super) files: Vec<ClusterTable>,
-    pub(super) writing: Option<ClusterTable>,
+    pub(super) files: Vec<Table>,
+    pub(super) writing: Option<Table>,
     /// The newest table that was in force.
     pub(super) newest: u64,
     pub(super) refused_at: Option<u64>,
@@ -216,7 +216,7 @@ impl World {
             cuts: BTreeMap::new(),
             slow: (0, 1),
             disk_max_us: config.disk_us,
-            files: vec![ClusterTable::default()],
+            files: vec![Table::default()],
             writing: None,
             newest: 0,
             refused_at: None,

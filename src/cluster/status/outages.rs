@@ -1,8 +1,8 @@
 //! When owners were out of reach, for WAIT. A client's connection outlasts an owner that has lost its writes, and the
 //! standby of the next owner must not count as having them.
 
-use super::ClusterView;
-use crate::cluster::table::{ClusterTable, Epoch, NodeId};
+use super::View;
+use crate::cluster::table::{Epoch, NodeId, Table};
 use crate::stats::now_us;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ struct Outage {
 
 impl Outage {
     /// A stream is of one process, so the keys survive if it goes on or has ended in a takeover.
-    fn is_harmless(&self, table: &ClusterTable) -> bool {
+    fn is_harmless(&self, table: &Table) -> bool {
         let heir = table.successor(self.owner, self.epoch).and_then(|heir| table.number(heir.id));
         heir.zip(self.stream).is_some_and(|(heir, number)| {
             table.stream(heir).is_some_and(|stream| stream.number == number)
@@ -33,7 +33,7 @@ pub(crate) struct Outages(Mutex<VecDeque<Outage>>);
 
 impl Outages {
     /// Records that contact with a node of this table has just ended.
-    pub(crate) fn note(&self, table: &ClusterTable, owner: NodeId) {
+    pub(crate) fn note(&self, table: &Table, owner: NodeId) {
         if !table.has_slots(owner) {
             return;
         }
@@ -47,7 +47,7 @@ impl Outages {
     }
 
     /// Records the nodes that are newly down or gone.
-    pub(crate) fn compare(&self, before: &ClusterView, now: &ClusterView) {
+    pub(crate) fn compare(&self, before: &View, now: &View) {
         for (number, node) in &before.table.members {
             let is_gone = now.table.members.get(number).is_none_or(|other| other.id != node.id);
             if (is_gone || now.down.contains(&node.id)) && !before.down.contains(&node.id) {
@@ -57,7 +57,7 @@ impl Outages {
     }
 
     /// Returns whether an owner may have lost its keys since that time.
-    pub(crate) fn may_have_lost(&self, table: &ClusterTable, since_unix_ms: u64) -> bool {
+    pub(crate) fn may_have_lost(&self, table: &Table, since_unix_ms: u64) -> bool {
         self.0.lock().iter().any(|one| one.unix_ms >= since_unix_ms && !one.is_harmless(table))
     }
 }

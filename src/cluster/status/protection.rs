@@ -1,7 +1,7 @@
 //! Which slots have a standby in sync. For display only.
 
 use super::warnings::{Profile, Warning};
-use super::{ClusterView, MemberState, MemberStatus};
+use super::{MemberState, MemberStatus, View};
 use crate::cluster::protocol::message::Role;
 use crate::cluster::table::{Member, NodeId};
 use crate::report::{Pair, Standbys};
@@ -12,7 +12,7 @@ use std::net::IpAddr;
 type Profiles = BTreeMap<NodeId, Profile>;
 
 /// Returns `None` for a cluster that does not use standbys.
-pub(crate) fn standbys(view: &ClusterView, profiles: &Profiles) -> Option<Standbys> {
+pub(crate) fn standbys(view: &View, profiles: &Profiles) -> Option<Standbys> {
     let table = &view.table;
     let members = || view.status.iter().flat_map(|status| &status.members);
     let is_spare = |node: &&MemberStatus| {
@@ -63,7 +63,7 @@ pub(crate) fn standbys(view: &ClusterView, profiles: &Profiles) -> Option<Standb
     })
 }
 
-pub(crate) fn warnings(view: &ClusterView, profiles: &Profiles) -> Vec<Warning> {
+pub(crate) fn warnings(view: &View, profiles: &Profiles) -> Vec<Warning> {
     let Some(standbys) = standbys(view, profiles) else { return Vec::new() };
     let mut machines = profiles.values().map(|node| &node.pairing.machine);
     let first = machines.next().filter(|it| !it.is_empty());

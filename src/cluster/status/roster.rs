@@ -4,7 +4,7 @@
 use super::{MemberState, MemberStatus, Status};
 use crate::cluster::protocol::message::Role;
 use crate::cluster::slots::NODES_MAX;
-use crate::cluster::table::{ClusterTable, NodeId};
+use crate::cluster::table::{NodeId, Table};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The nodes that an authority has known.
@@ -22,7 +22,7 @@ impl Roster {
     pub(crate) fn fill_in(
         &mut self,
         now_ms: u64,
-        table: &ClusterTable,
+        table: &Table,
         forget_ms: u64,
         status: &mut Status,
     ) {
@@ -131,8 +131,8 @@ mod tests {
         }
     }
 
-    fn table(numbers: &[u8]) -> ClusterTable {
-        let mut table = ClusterTable::default();
+    fn table(numbers: &[u8]) -> Table {
+        let mut table = Table::default();
         for &number in numbers {
             table.admit(Member { id: id(number), address: "h:1".to_owned(), capacity: 1 });
         }
@@ -143,7 +143,7 @@ mod tests {
     fn shown(
         roster: &mut Roster,
         now_ms: u64,
-        table: &ClusterTable,
+        table: &Table,
         members: &[MemberStatus],
     ) -> Vec<(u8, MemberState, u64)> {
         let mut status = Status { members: members.to_vec(), ..Status::default() };

@@ -4,9 +4,9 @@
 
 use super::machines::{Location, Register};
 use super::{MemberState, Status, Tolerance};
-use crate::cluster::table::{ClusterTable, NodeId};
+use crate::cluster::table::{NodeId, Table};
 
-pub(crate) fn of(table: &ClusterTable, status: &Status, register: &Register) -> Tolerance {
+pub(crate) fn of(table: &Table, status: &Status, register: &Register) -> Tolerance {
     let mut up = register.locations(status);
     let has_zones = up.values().any(|it| !it.zone.is_empty());
     for member in status
@@ -30,7 +30,7 @@ pub(crate) fn of(table: &ClusterTable, status: &Status, register: &Register) -> 
 
 /// Fails if the cluster depends on one machine or zone. `domain` names that of a member which is up.
 fn check<'a>(
-    table: &ClusterTable,
+    table: &Table,
     status: &Status,
     noun: &str,
     domain: impl Fn(NodeId) -> Option<&'a str>,

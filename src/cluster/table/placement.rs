@@ -3,7 +3,7 @@
 //! Shares are proportional to capacity, to within one slot. A slot leaves a member only if that has more than its share
 //! or is leaving, and goes only to a member with less than its share. So no slot moves without need.
 
-use super::ClusterTable;
+use super::Table;
 use crate::cluster::SLOTS;
 use crate::slot::SlotSet;
 use std::cmp::Reverse;
@@ -76,7 +76,7 @@ pub(crate) fn give(
 /// their owners. Starts with the members that have the largest surplus, and takes their last runs, so that runs stay
 /// long. `unwanted` slots are taken only if others do not suffice.
 pub(crate) fn take(
-    table: &ClusterTable,
+    table: &Table,
     quotas: &Shares,
     most: u16,
     unwanted: &SlotSet,
@@ -114,16 +114,16 @@ mod tests {
     use crate::cluster::table::{Member, NodeId};
     use proptest::prelude::*;
 
-    fn free(table: &ClusterTable) -> Vec<Range<u16>> {
+    fn free(table: &Table) -> Vec<Range<u16>> {
         table.slots.iter().filter(|(_, slot)| slot.owner.is_none()).map(|(run, _)| run).collect()
     }
 
-    fn capacities(table: &ClusterTable) -> BTreeMap<u16, u64> {
+    fn capacities(table: &Table) -> BTreeMap<u16, u64> {
         table.members.iter().map(|(&number, member)| (number, member.capacity)).collect()
     }
 
     /// Rebalances the table, at most `most` slots at a time, until nothing moves. Returns how many slots moved.
-    fn settle(table: &mut ClusterTable, most: u16) -> usize {
+    fn settle(table: &mut Table, most: u16) -> usize {
         let mut moved = 0;
         loop {
             table.epoch += 1;
@@ -146,12 +146,12 @@ mod tests {
         }
     }
 
-    fn admit(table: &mut ClusterTable, capacity: u64) -> u16 {
+    fn admit(table: &mut Table, capacity: u64) -> u16 {
         let id = NodeId([table.members.len() as u8; 20]);
         table.admit(Member { id, address: "10.0.0.1:6379".to_owned(), capacity })
     }
 
-    fn assert_balanced(table: &ClusterTable) {
+    fn assert_balanced(table: &Table) {
         let total: u128 = table.members.values().map(|member| u128::from(member.capacity)).sum();
         assert!(free(table).is_empty());
         for (number, share) in table.shares() {
@@ -186,7 +186,7 @@ mod tests {
             changes in prop::collection::vec(change(), 1..12),
             most in 500u16..=16384,
         ) {
-            let mut table = ClusterTable::default();
+            let mut table = Table::default();
             first.iter().for_each(|c| { admit(&mut table, c << 30); });
             settle(&mut table, most);
             for change in changes {
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn equal_nodes_have_equal_shares() {
         for count in [1, 2, 3, 5, 10, 50, 100] {
-            let mut table = ClusterTable::default();
+            let mut table = Table::default();
             (0..count).for_each(|_| {
                 admit(&mut table, 1 << 30);
             });

@@ -2,7 +2,7 @@
 
 use super::NO_MEMBER;
 use super::leaving::{find_node, obstacle};
-use crate::cluster::{ClusterHandle, ClusterView, NodeId};
+use crate::cluster::{ClusterHandle, NodeId, View};
 use crate::command::row::Context;
 use crate::resp::{Args, Error, Reply};
 use crate::state::Role;
@@ -14,7 +14,7 @@ pub(crate) fn failover(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
-    let view = cluster.cluster_view();
+    let view = cluster.view();
     let id = find_node(&view, &String::from_utf8_lossy(args.at(2)))?;
     let standby = successor(cluster, &view, id).map_err(|why| Error::from(format!("ERR {why}")))?;
     if cx.server.role == Role::Node && id != cluster.id {
@@ -26,7 +26,7 @@ pub(crate) fn failover(
 }
 
 /// Returns the standby that can take over from a node now, or why there is none.
-fn successor(cluster: &ClusterHandle, view: &ClusterView, id: NodeId) -> Result<NodeId, String> {
+fn successor(cluster: &ClusterHandle, view: &View, id: NodeId) -> Result<NodeId, String> {
     if let Some(reason) = obstacle(cluster, view) {
         return Err(format!("no node can change its role now: {reason}"));
     }

@@ -1,14 +1,14 @@
 //! The LARDER command: statistics, administration of the cluster, and requests that only Larder's servers send.
 
 use super::NO_MEMBER;
-use crate::cluster::{Challenge, Description, Epoch, NodeId, Order, Secret, Versions};
+use crate::cluster::{Challenge, Epoch, NodeId, Order, Overview, Secret, Versions};
 use crate::collections::Kind;
 use crate::command::connection::WRONGPASS;
 use crate::command::options::{db, int};
 use crate::command::row::Context;
 use crate::command::types::streams::stream_id;
 use crate::config::Setting;
-use crate::report::{Form, Statistics};
+use crate::report::{Form, Report};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Awaited, Need, Notice, PROCESS_SECRET, Role, Server, User, Waiter};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(crate) fn stats(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let form = Form::parse(args, 2)?;
-    let mut report = Statistics::of(cx.server, &form);
+    let mut report = Report::of(cx.server, &form);
     if let Some(transactions) = &mut report.transactions {
         let may_see = |prefix: &str| cx.session.user.permissions.have_key(prefix.as_bytes());
         transactions.worth_a_rule.retain(|it| may_see(&it.prefix));
@@ -341,13 +341,13 @@ pub(crate) fn cluster(
     let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     let feature_level = cx.server.metadata.level();
     let warnings = cluster.warnings(cx.server.has_password());
-    let text = serde_json::to_string(&Description {
+    let text = serde_json::to_string(&Overview {
         feature_level,
         atomicity: cx.server.atomicity().name().to_owned(),
         colocate: cx.server.metadata.current().colocate().to_owned(),
         colocate_auto: cx.server.value_in_force(Setting::ColocateAuto.param()),
         warnings,
-        ..Description::of(cluster)
+        ..Overview::of(cluster)
     });
     reply.bulk(text.map_err(|_| Error::new("ERR the overview cannot be written"))?.as_bytes());
     Ok(())

@@ -4,12 +4,11 @@
 
 use super::NO_MEMBER;
 use crate::cluster::{
-    ClusterHandle, ClusterView, Errand, Machine, Member, MemberState, NodeId, Order, capacity,
-    now_ms,
+    ClusterHandle, Errand, Machine, Member, MemberState, NodeId, Order, View, capacity, now_ms,
 };
 use crate::command::row::Context;
 use crate::config::format_size;
-use crate::report::{Cache, Statistics};
+use crate::report::{Cache, Report};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
 use crate::store::ceiling_of;
@@ -49,8 +48,8 @@ pub(crate) struct Memory {
 
 impl Memory {
     /// Adds the report of a node.
-    pub(crate) fn add(&mut self, id: NodeId, report: Statistics) {
-        let Statistics { mut cache, compression, exempt, disk, .. } = report;
+    pub(crate) fn add(&mut self, id: NodeId, report: Report) {
+        let Report { mut cache, compression, exempt, disk, .. } = report;
         // If the estimate is too low, a node that evicts nothing still refuses the keys, but any other evicts some.
         cache.used_bytes = match evicts(&cache) {
             true => cache.used_bytes.saturating_sub(compression.possible_bytes),
@@ -116,7 +115,7 @@ fn is_forced(args: Args<'_>) -> Result<bool, Error> {
 /// only a node without slots can leave. FORCE does not remove every server that is gone.
 pub(crate) fn needs_authority(cluster: &ClusterHandle, args: Args<'_>) -> bool {
     is_forced(args).is_ok_and(|is_forced| !is_forced || is_gone(&cluster.machines(), args.at(2)))
-        && obstacle(cluster, &cluster.cluster_view()).is_none()
+        && obstacle(cluster, &cluster.view()).is_none()
 }
 
 /// Returns whether this is the address of a server that is down.
@@ -147,7 +146,7 @@ pub(crate) fn remove_node(
     let cluster = server.cluster_handle().ok_or(NO_MEMBER)?;
     // Locked until the end, so that two requests at the same time cannot remove the last two nodes.
     let mut leavers = cluster.leavers.lock();
-    let (view, now) = (cluster.cluster_view(), now_ms());
+    let (view, now) = (cluster.view(), now_ms());
     if view.table.is_parked() {
         return Err(Error::new("ERR no node can leave while the cluster stops or starts"));
     }
@@ -224,7 +223,7 @@ pub(crate) fn remove_node(
 }
 
 /// Returns why no slot can move, if so.
-pub(super) fn obstacle(cluster: &ClusterHandle, view: &ClusterView) -> Option<String> {
+pub(super) fn obstacle(cluster: &ClusterHandle, view: &View) -> Option<String> {
     let service = cluster.service_report();
     if !service.serving || !service.authority_heard {
         return Some(service.problem);
@@ -245,7 +244,7 @@ struct Full {
 }
 
 impl Full {
-    fn refusal(&self, view: &ClusterView) -> Error {
+    fn refusal(&self, view: &View) -> Error {
         let address = view.table.member(self.id).map_or("a node", |member| &member.address);
         let (part, free) = (format_size(self.part), format_size(self.free));
         let effect = match self.evicts {
@@ -280,7 +279,7 @@ fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
 }
 
 /// Finds the one node of this name for which slots may wait: an owner that is down, or its standby.
-fn awaited(view: &ClusterView, wanted: &str) -> Option<NodeId> {
+fn awaited(view: &View, wanted: &str) -> Option<NodeId> {
     let down = view.table.members.values().filter(|owner| view.down.contains(&owner.id));
     let is_meant = |owner: &&Member| {
         let standby = view.table.stream_from(owner.id).map(|stream| &stream.standby);
@@ -294,7 +293,7 @@ fn awaited(view: &ClusterView, wanted: &str) -> Option<NodeId> {
 }
 
 /// Finds a node by its address or an id prefix.
-pub(super) fn find_node(view: &ClusterView, wanted: &str) -> Result<NodeId, Error> {
+pub(super) fn find_node(view: &View, wanted: &str) -> Result<NodeId, Error> {
     let status = || view.status.iter().flat_map(|status| &status.members);
     if let Some(other) = status().find(|member| {
         member.role != crate::cluster::Role::Node && member.id.is_meant(&member.address, wanted)

@@ -2,7 +2,7 @@
 
 use super::NO_MEMBER;
 use crate::cluster::{
-    ClusterView, GroupStatus, MemberState, MemberStatus, NodeId, Order, Role, VOTERS, VOTERS_MAX,
+    GroupStatus, MemberState, MemberStatus, NodeId, Order, Role, VOTERS, VOTERS_MAX, View,
     VoterOrder,
 };
 use crate::command::row::Context;
@@ -16,7 +16,7 @@ pub(crate) fn change(
 ) -> Result<(), Error> {
     let cluster = cx.server.cluster_handle().ok_or(NO_MEMBER)?;
     let names = String::from_utf8_lossy(args.at(3));
-    let view = cluster.cluster_view();
+    let view = cluster.view();
     if view.status.is_none() && cluster.fences.is_none() {
         let problem = cluster.service_report().problem;
         let text = format!("ERR this coordinator does not know the voters yet: {problem}");
@@ -31,11 +31,7 @@ pub(crate) fn change(
 }
 
 /// Parses and checks the request.
-pub(crate) fn voter_order(
-    view: &ClusterView,
-    action: &[u8],
-    names: &str,
-) -> Result<VoterOrder, Error> {
+pub(crate) fn voter_order(view: &View, action: &[u8], names: &str) -> Result<VoterOrder, Error> {
     let status = view
         .status
         .as_ref()

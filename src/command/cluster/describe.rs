@@ -1,9 +1,7 @@
 //! Describes the cluster in the formats of Redis Cluster: CLUSTER INFO, NODES, SLOTS and SHARDS.
 
 use crate::cluster::status::machines::Endpoint;
-use crate::cluster::{
-    ClusterHandle, ClusterTable, ClusterView, Epoch, Member, NodeId, SLOTS, now_ms,
-};
+use crate::cluster::{ClusterHandle, Epoch, Member, NodeId, SLOTS, Table, View, now_ms};
 use crate::inspect::replication::Pairing;
 use crate::resp::{Error, Reply};
 use std::sync::Arc;
@@ -13,7 +11,7 @@ const BUS_PORT_OFFSET: u32 = 10_000;
 
 /// A node's view of its cluster.
 pub(super) struct Topology {
-    view: Arc<ClusterView>,
+    view: Arc<View>,
     myself: NodeId,
     /// Whether this node holds a lease.
     serves: bool,
@@ -63,7 +61,7 @@ impl Node {
 impl Topology {
     /// Returns the current view of a node.
     pub(super) fn of(cluster: &ClusterHandle, own: &Pairing) -> Self {
-        let view = cluster.cluster_view();
+        let view = cluster.view();
         let table = &view.table;
         let mut nodes: Vec<Node> = table
             .members
@@ -118,8 +116,8 @@ impl Topology {
         let id = run_id.parse().unwrap_or(NodeId([0; 20]));
         let member = Member { id, address, capacity: 0 };
         let node = Node { runs: vec![(0, SLOTS as u16 - 1)], ..Node::new(member, 1, Duty::Owner) };
-        let table = ClusterTable { epoch: 1, ..ClusterTable::default() };
-        let view = Arc::new(ClusterView { table, ..ClusterView::default() });
+        let table = Table { epoch: 1, ..Table::default() };
+        let view = Arc::new(View { table, ..View::default() });
         Topology { view, myself: id, serves: true, nodes: vec![node] }
     }
 
@@ -139,10 +137,7 @@ impl Topology {
                 ..Node::new(Member { id, address, capacity: 0 }, epoch, duty)
             }
         };
-        let view = Arc::new(ClusterView {
-            table: ClusterTable { epoch, ..ClusterTable::default() },
-            ..ClusterView::default()
-        });
+        let view = Arc::new(View { table: Table { epoch, ..Table::default() }, ..View::default() });
         Topology { view, myself, serves: true, nodes: all.into_iter().map(node).collect() }
     }
 

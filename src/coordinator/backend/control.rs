@@ -373,7 +373,7 @@ impl Control {
                 && self.server.store.is_none()
                 && let (Some(id), Some(cluster)) = (self.id, self.server.cluster_handle())
             {
-                cluster.outages.note(&cluster.cluster_view().table, id);
+                cluster.outages.note(&cluster.view().table, id);
             }
             let is_over = promise.is_none_or(|until| until <= Instant::now());
             if is_over || is_refused(&error) {

@@ -34,7 +34,7 @@ impl Nodes {
         let all = 0..SLOTS as u16;
         match (&*self.settings, self.server.cluster_handle()) {
             (_, Some(cluster)) => {
-                let view = cluster.cluster_view();
+                let view = cluster.view();
                 let owners = view.table.owners();
                 owners.map(|node| (Some(node.id), node.address.clone(), all.clone())).collect()
             }

@@ -10,7 +10,7 @@ use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::text_of;
 use crate::coordinator::plan::Planned;
-use crate::report::Statistics;
+use crate::report::Report;
 use crate::resp::raw::text;
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::{Call, Outcome};
@@ -84,7 +84,7 @@ impl Coordinator {
 
 /// Returns the authority, if there is one.
 fn authority(cluster: &ClusterHandle) -> Option<Peer> {
-    let view = cluster.cluster_view();
+    let view = cluster.view();
     let authority = view.status.as_ref()?.members.iter().find(|member| member.is_authority)?;
     Some(Peer { id: authority.id, addr: authority.address.clone() })
 }
@@ -107,7 +107,7 @@ async fn pass_on(
 
 /// Asks all nodes at the same time how much memory their keys need. Those that are down are omitted.
 async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<Memory, Error> {
-    let view = cluster.cluster_view();
+    let view = cluster.view();
     let nodes = view.table.members.values().filter(|member| !view.down.contains(&member.id));
     let asked: Vec<_> = nodes
         .map(|node| {
@@ -127,7 +127,7 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<M
         match report {
             Ok(report) => memory.add(node.id, report),
             // It has just left.
-            Err(_) if cluster.cluster_view().table.member(node.id).is_none() => {}
+            Err(_) if cluster.view().table.member(node.id).is_none() => {}
             Err(error) => {
                 return Err(Error::from(format!(
                     "ERR the node at {} cannot be asked how much memory it uses: {error:#}. FORCE (--force) removes a node \
@@ -140,7 +140,7 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<M
     Ok(memory)
 }
 
-fn report(reply: &[u8]) -> Result<Statistics> {
+fn report(reply: &[u8]) -> Result<Report> {
     if reply.starts_with(b"-") {
         bail!("{}", text_of(reply));
     }

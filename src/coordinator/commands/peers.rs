@@ -279,7 +279,7 @@ pub(super) fn peers(cluster: &ClusterHandle) -> Option<Vec<Peer>> {
 
 /// Does the same for any role.
 fn members(cluster: &ClusterHandle, role: Role) -> Option<Vec<Peer>> {
-    let view = cluster.cluster_view();
+    let view = cluster.view();
     let members = view.status.as_ref()?.members.iter();
     let others = members.filter(|member| {
         member.role == role && member.state != MemberState::Down && member.id != cluster.id

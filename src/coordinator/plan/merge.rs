@@ -11,7 +11,7 @@ pub(crate) use latency::Latency;
 use crate::command::{Combine, Merge};
 use crate::coordinator::backend::libraries::Change;
 use crate::dump;
-use crate::report::{Form, NodeStatistics, Statistics};
+use crate::report::{Form, NodeStatistics, Report};
 use crate::resp::raw::{encode_error, is_busy, text};
 use crate::resp::{Args, ArgsBuf, Error, ErrorCode, Output, Proto, Reply};
 use crate::server::failure::{NOTHING_EXECUTED, NodeReply, is_refused};
@@ -61,7 +61,7 @@ pub(crate) enum Join {
     /// INFO: the sections of this server, the addresses that were asked, and all nodes.
     Info { own: Bytes, sections: Vec<&'static str>, addrs: Vec<String>, all: Vec<ListedNode> },
     /// LARDER STATS: this server's report, the requested form, the addresses that were asked, and all nodes.
-    Statistics { own: Bytes, form: Form, addrs: Vec<String>, all: Vec<ListedNode> },
+    Report { own: Bytes, form: Form, addrs: Vec<String>, all: Vec<ListedNode> },
 }
 
 impl Join {
@@ -71,7 +71,7 @@ impl Join {
             self,
             Join::Config { .. }
                 | Join::Info { .. }
-                | Join::Statistics { .. }
+                | Join::Report { .. }
                 | Join::Own { .. }
                 | Join::Running { .. }
                 | Join::Known { .. }
@@ -86,7 +86,7 @@ impl Join {
         }
         if let Join::Config { own, .. }
         | Join::Info { own, .. }
-        | Join::Statistics { own, .. }
+        | Join::Report { own, .. }
         | Join::Own { own, .. }
         | Join::Running { own }
         | Join::Known { own } = self
@@ -188,7 +188,7 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         Join::Info { own, sections, addrs, all } => {
             info::merge(own, sections, addrs, all, replies, proto, &mut out)
         }
-        Join::Statistics { own, form, addrs, all } => {
+        Join::Report { own, form, addrs, all } => {
             report(own, form, addrs, all, replies, proto, &mut out)
         }
     };
@@ -246,7 +246,7 @@ fn report(
     proto: Proto,
     out: &mut BytesMut,
 ) -> Option<()> {
-    let read = |reply: &[u8]| serde_json::from_slice::<Statistics>(text(reply)?).ok();
+    let read = |reply: &[u8]| serde_json::from_slice::<Report>(text(reply)?).ok();
     let answer = |addr: &String| {
         let index = addrs.iter().position(|asked| asked == addr)?;
         replies.get(index)?.as_ref().ok()
@@ -262,7 +262,7 @@ fn report(
     let nodes = all.iter().map(node).collect();
     let mut output = Output::default();
     form.write_sections(
-        &Statistics::of_cluster(read(own)?, nodes),
+        &Report::of_cluster(read(own)?, nodes),
         &mut Reply::new(&mut output, proto),
     );
     out.extend_from_slice(&output.take());

@@ -155,13 +155,13 @@ impl Router {
     fn down_nodes(&self, routes: &Routes) -> Vec<ListedNode> {
         let mut down: Vec<ListedNode> = Vec::new();
         if let Some(cluster) = self.server.cluster_handle() {
-            down.extend(cluster.cluster_view().down_nodes(now_ms()).into_iter().map(
-                |(addr, ms)| ListedNode {
+            down.extend(cluster.view().down_nodes(now_ms()).into_iter().map(|(addr, ms)| {
+                ListedNode {
                     addr: addr.to_owned(),
                     down_s: ms.unwrap_or(0) / 1000,
                     problem: String::new(),
-                },
-            ));
+                }
+            }));
         }
         for (position, addr) in routes.table().nodes().iter().enumerate() {
             let Some(problem) = routes.control(position).down() else { continue };

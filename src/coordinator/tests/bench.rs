@@ -2,9 +2,7 @@
 
 use super::fake::{Fake, World};
 use crate::EVENTUALLY;
-use crate::cluster::{
-    ClusterHandle, ClusterTable, Member, NodeId, Order, Route, Secret, SlotTable,
-};
+use crate::cluster::{ClusterHandle, Member, NodeId, Order, Route, Secret, SlotTable, Table};
 use crate::config::{Config, PARAMS, Setting};
 use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{ArgsBuf, Framer};
@@ -25,7 +23,7 @@ pub(super) struct Bench {
     pub(super) world: Arc<World>,
     pub(super) fakes: Vec<Arc<Fake>>,
     /// The current table.
-    pub(super) table: ClusterTable,
+    pub(super) table: Table,
     pub(super) cluster: Arc<ClusterHandle>,
     _orders: mpsc::Receiver<Order>,
     running: Option<Running>,
@@ -58,7 +56,7 @@ impl Bench {
             (cluster.clone(), Arc::<Controls>::default(), server.clone());
         let make = move |worker| Coordinator::of_cluster(&part, &controls, &shared, worker);
         let running = Some(server::start(server, listeners, make).unwrap());
-        Bench { world, fakes, table: ClusterTable::default(), cluster, _orders: orders, running }
+        Bench { world, fakes, table: Table::default(), cluster, _orders: orders, running }
     }
 
     /// Makes all nodes members, from the next table on.

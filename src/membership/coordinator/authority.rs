@@ -10,9 +10,9 @@ use super::editing::Editor;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::status::delays::Suspects;
 use crate::cluster::{
-    Authority, AuthorityAction, ClusterHandle, ClusterTable, Decider, Epoch, FileAuthority, Grant,
-    HEARTBEAT_MS, MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, TableAuthority,
-    VoterId, now_ms,
+    Authority, AuthorityAction, ClusterHandle, Decider, Epoch, FileAuthority, Grant, HEARTBEAT_MS,
+    MemberState, NodeId, Roster, SILENT_MS, STEP_SLOTS, Status, Table, TableAuthority, VoterId,
+    now_ms,
 };
 use crate::config::Setting;
 use crate::membership::network::connections::{Channel, Connections};
@@ -73,7 +73,7 @@ impl AuthorityState {
     /// Creates the state of a coordinator that decides alone.
     pub(super) fn alone(
         settings: &Settings,
-        table: ClusterTable,
+        table: Table,
         metadata: &Metadata,
         now_ms: u64,
     ) -> Self {
@@ -85,12 +85,12 @@ impl AuthorityState {
 
     /// Creates the state of a coordinator that founds a cluster while it runs.
     pub(super) fn founding(metadata: &Metadata, now_ms: u64) -> Self {
-        Self::with_file(Authority::new, ClusterTable::default(), metadata, now_ms)
+        Self::with_file(Authority::new, Table::default(), metadata, now_ms)
     }
 
     fn with_file(
         new: fn(Decider, u16, u64) -> Authority<Decider>,
-        table: ClusterTable,
+        table: Table,
         metadata: &Metadata,
         now_ms: u64,
     ) -> Self {
@@ -211,7 +211,7 @@ impl<N: Connections> Driver<N> {
     /// Logs changes of the cluster, if there is a new table.
     fn log_changes(&mut self) {
         let Some(AuthorityState { authority, narrator, .. }) = &mut self.decides else { return };
-        let table = authority.decider().cluster_table();
+        let table = authority.decider().table();
         self.losses.note(table);
         if narrator.is_new(table) {
             narrator.note(table.clone());
@@ -273,7 +273,7 @@ impl<N: Connections> Driver<N> {
             self.monitor.amend(now, own, &mut status);
         }
         let forget_ms = self.server.config.number_of(Setting::ForgetNodeAfter).saturating_mul(1000);
-        let table = decides.authority.decider().cluster_table();
+        let table = decides.authority.decider().table();
         decides.roster.fill_in(now, table, forget_ms, &mut status);
         Some(status)
     }
@@ -291,7 +291,7 @@ impl<N: Connections> Driver<N> {
                     return;
                 }
                 let (table, data) =
-                    (next.unwrap_or_else(|| file.cluster_table().clone()), self.data.clone());
+                    (next.unwrap_or_else(|| file.table().clone()), self.data.clone());
                 decides.is_check = is_check;
                 decides.writing = Some(spawn_blocking(move || {
                     let written = match data {

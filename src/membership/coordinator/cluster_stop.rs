@@ -50,7 +50,7 @@ impl<N: Connections> Driver<N> {
         self.cluster.stop.progress.lock().take_if(|it| it.number == order.number);
         // Without another coordinator, the nodes that got the keys could neither serve them, nor hand them on.
         let saves = self.server.process.saves();
-        let has_tenures = self.follower.cluster_table().has_tenures();
+        let has_tenures = self.follower.table().has_tenures();
         let is_last = saves && has_tenures && self.network.coordinators().is_empty();
         if is_last || order.is_forced && self.stop.follows_nodes {
             return self.server.stop();

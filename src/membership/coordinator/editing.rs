@@ -88,7 +88,7 @@ impl<N: Connections> Driver<N> {
         let is_new = self.roll.heard(now_ms(), heartbeat, holding);
         // An authority that has lost its directory must learn that others have a table.
         let is_refused = self.is_outdated(heartbeat.id)
-            && (heartbeat.epoch == 0 || self.follower.cluster_table().epoch > 0);
+            && (heartbeat.epoch == 0 || self.follower.table().epoch > 0);
         if is_new && is_refused {
             tracing::warn!(
                 member = heartbeat.address,
@@ -166,12 +166,8 @@ impl<N: Connections> Driver<N> {
     /// Returns the addresses of members that may not support this release's feature level.
     fn blockers(&self) -> Vec<String> {
         let voters = self.group.iter().filter_map(|group| group.raft_members()).flatten();
-        let nodes = self
-            .follower
-            .cluster_table()
-            .members
-            .values()
-            .map(|node| (node.id, node.address.clone()));
+        let nodes =
+            self.follower.table().members.values().map(|node| (node.id, node.address.clone()));
         let members = nodes.chain(voters.map(|voter| (voter.member, voter.address)));
         let unknown =
             members.filter(|(id, _)| !self.roll.is_upgraded(*id)).map(|(_, address)| address);
@@ -350,7 +346,7 @@ impl<N: Connections> Driver<N> {
             current,
             age_ms: now.saturating_sub(editor.since_ms),
             roll: &self.roll,
-            table: self.follower.cluster_table(),
+            table: self.follower.table(),
             is_whole,
             outdated: if current.stamp.supports(Feature::ColocationChanges) {
                 &[]

@@ -8,7 +8,7 @@ use super::super::network::connections::{Connections, Occupant};
 use super::super::wire::{Answer, Request};
 use super::Driver;
 use super::authority::{AuthorityState, SECOND};
-use crate::cluster::{ClusterTable, JoinFailure, NodeId};
+use crate::cluster::{JoinFailure, NodeId, Table};
 use crate::feature::Feature;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -34,7 +34,7 @@ impl<N: Connections> Driver<N> {
         let has_cluster = self.decides.is_some()
             || self.is_in_group()
             || self.enrolment.has_cluster()
-            || self.follower.cluster_table().epoch > 0
+            || self.follower.table().epoch > 0
             || self.server.metadata.supports(Feature::Metadata);
         (self.data.is_some() && !has_cluster).then(|| self.network.seats())
     }
@@ -103,8 +103,7 @@ impl<N: Connections> Driver<N> {
             return;
         }
         // With this file, it decides after a restart, too. No lease waits for the disk yet.
-        let founded =
-            data.store_table(&ClusterTable::default()).and_then(|()| self.replica.found(&data));
+        let founded = data.store_table(&Table::default()).and_then(|()| self.replica.found(&data));
         if let Err(error) = founded {
             self.founding.from_ms = now + AGAIN_MS;
             return tracing::error!("cannot found the cluster: {error:#}; trying again");

@@ -43,7 +43,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn keep_register(&mut self, now: u64) {
         let Some(decides) = &mut self.decides else { return };
         let (authority, own) = (&decides.authority, self.cluster.id);
-        let (known, view) = (self.cluster.register.lock().clone(), self.cluster.cluster_view());
+        let (known, view) = (self.cluster.register.lock().clone(), self.cluster.view());
         let shown = view.status.iter().flat_map(|status| &status.members).map(|member| member.id);
         let up =
             authority.peers().values().filter(|peer| !peer.is_down(now)).map(|it| &it.heartbeat);
@@ -82,7 +82,7 @@ impl<N: Connections> Driver<N> {
             && is_in_touch
             && register.masters.choose(&names, &able.collect::<Vec<_>>())
         {
-            let epoch = self.follower.cluster_table().epoch;
+            let epoch = self.follower.table().epoch;
             coordinators.iter().for_each(|it| self.network.ask(it.id, Request::News(epoch)));
         }
         if now >= decides.spread_ms {

@@ -2,8 +2,8 @@
 
 use crate::cluster::failover::pairs::Report;
 use crate::cluster::{
-    Candidate, ClusterTable, FORGET_MS, Heartbeat, NodeId, PEERS_MAX, RaftMember, Role, SILENT_MS,
-    STALL_MS, Status, VoterId,
+    Candidate, FORGET_MS, Heartbeat, NodeId, PEERS_MAX, RaftMember, Role, SILENT_MS, STALL_MS,
+    Status, Table, VoterId,
 };
 use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ impl Sightings {
 
     /// Forgets the members that are down and that the authority has dropped. As a leader, this coordinator would show
     /// them again.
-    pub(super) fn follow(&mut self, now_ms: u64, status: &Status, table: &ClusterTable) {
+    pub(super) fn follow(&mut self, now_ms: u64, status: &Status, table: &Table) {
         if status.age_ms >= SILENT_MS {
             return;
         }

@@ -9,8 +9,8 @@ use super::authority::AuthorityState;
 use super::editing::Editor;
 use crate::cluster::spreading::better_voters;
 use crate::cluster::{
-    Authority, Candidate, ClusterTable, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId,
-    RaftMember, SILENT_MS, STEP_SLOTS, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
+    Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
+    SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
     VotersChange, keep_votes, next_change_with, now_ms, outage,
 };
 use crate::config::Setting;
@@ -146,7 +146,7 @@ impl<N: Connections> Driver<N> {
         let Some(members) = self.group.as_ref().and_then(Group::raft_members) else { return };
         let voters = members.iter().map(|it| (it.id, it.is_voter)).collect();
         if std::mem::replace(&mut decides.announced_voters, voters) != decides.announced_voters {
-            let epoch = self.follower.cluster_table().epoch;
+            let epoch = self.follower.table().epoch;
             for id in self.network.coordinators() {
                 self.network.ask(id, Request::News(epoch));
             }
@@ -159,7 +159,7 @@ impl<N: Connections> Driver<N> {
         let Some((received, _)) = self.status.as_ref().filter(|_| self.decides.is_none()) else {
             return false;
         };
-        let view = self.cluster.cluster_view();
+        let view = self.cluster.view();
         let published = view.status.as_ref().and_then(|status| status.group.as_ref());
         let [received, published] = [received.group.as_ref(), published].map(|group| {
             group.into_iter().flat_map(|it| &it.voters).map(|it| (it.member, it.is_voter))
@@ -199,7 +199,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn step_down(&mut self) {
         // Operators see the last status until the next leader sends one. If the log has failed, the voters cannot be
         // determined any more.
-        let view = self.cluster.cluster_view();
+        let view = self.cluster.view();
         self.status = view.status.clone().map(|mut status| {
             let voters = status.group.iter_mut().flat_map(|group| &mut group.voters);
             voters.for_each(|voter| voter.is_leader = false);
@@ -224,7 +224,7 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Starts to decide as the leader, from the last committed table.
-    fn take_over(&mut self, leader: Leader, table: &ClusterTable) {
+    fn take_over(&mut self, leader: Leader, table: &Table) {
         let Some(group) = self.group.as_ref().filter(|group| group.leading() == Some(leader))
         else {
             return;
@@ -251,7 +251,7 @@ impl<N: Connections> Driver<N> {
         );
         // The last leader may not have learned that its last table was committed, and then has not logged it.
         self.losses.inherit(table);
-        let known = self.follower.cluster_table();
+        let known = self.follower.table();
         let is_next = known.epoch + 1 == table.epoch;
         let narrator = Narrator::new(if is_next { known } else { table }.clone());
         let decides = AuthorityState::leading(authority, narrator, editor, Some(leader), now);
@@ -319,7 +319,7 @@ impl<N: Connections> Driver<N> {
             && decides.authority.refused().is_none();
         let table = match decides.authority.decider() {
             Decider::File(file) if up >= VOTERS && is_idle && file.is_idle() => {
-                file.cluster_table().clone()
+                file.table().clone()
             }
             _ => return,
         };
@@ -373,8 +373,7 @@ impl<N: Connections> Driver<N> {
         let own = group.voter().id;
         let wanted =
             next_change_with(own, &raft_members, &candidates, &self.pending_orders, || {
-                let (view, register) =
-                    (self.cluster.cluster_view(), self.cluster.register.lock().clone());
+                let (view, register) = (self.cluster.view(), self.cluster.register.lock().clone());
                 let status = view
                     .status
                     .as_ref()

@@ -1,7 +1,7 @@
 //! The authority's part in a change of `colocate`, which `cluster/migration/colocation.rs` describes.
 
 use super::roll::Roll;
-use crate::cluster::ClusterTable;
+use crate::cluster::Table;
 use crate::cluster::metadata::Metadata;
 use crate::cluster::migration::colocation::planner::{SMALL, is_small};
 use crate::cluster::migration::colocation::{HALT_MS, Proposal, SEARCH_MS, Stage, Survey, Vote};
@@ -48,7 +48,7 @@ pub(crate) struct Ballot<'a> {
     pub(crate) current: &'a Metadata,
     pub(crate) age_ms: u64,
     pub(crate) roll: &'a Roll,
-    pub(crate) table: &'a ClusterTable,
+    pub(crate) table: &'a Table,
     /// The nodes that vote have all keys in memory.
     pub(crate) is_whole: bool,
     /// Members that may run a release which moves no keys.

@@ -3,7 +3,7 @@
 use crate::acl::{Change, DEFAULT, parse_line};
 use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp, StoredSetting};
 use crate::cluster::migration::colocation::{Survey, Vote};
-use crate::cluster::{ClusterTable, Grant, LEASE_MS, now_ms};
+use crate::cluster::{Grant, LEASE_MS, Table, now_ms};
 use crate::command::{adopt_setting, is_own_parameter};
 use crate::config::file::has_open_default;
 use crate::config::{PARAMS, Param, Setting, Trait};
@@ -96,11 +96,7 @@ impl Replica {
     ///
     /// # Errors
     /// The file cannot be read or written, or is not for this release.
-    pub(crate) fn open(
-        server: Arc<Server>,
-        settings: &Settings,
-        table: &ClusterTable,
-    ) -> Result<Self> {
+    pub(crate) fn open(server: Arc<Server>, settings: &Settings, table: &Table) -> Result<Self> {
         let data = settings.data.as_ref();
         let mut metadata = data.map(DataDir::metadata).transpose()?.unwrap_or_default();
         if settings.kind == Kind::Authority

@@ -3,7 +3,7 @@
 
 use crate::cluster::metadata::Stamp;
 use crate::cluster::migration::colocation::{Survey, Vote};
-use crate::cluster::{ClusterTable, FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role};
+use crate::cluster::{FORGET_MS, Heartbeat, LEASE_MS, MARGIN_MS, NodeId, Role, Table};
 use crate::config::ExemptUse;
 use crate::feature::LEVEL;
 use crate::membership::wire::Holding;
@@ -90,7 +90,7 @@ impl Roll {
         &self,
         now_ms: u64,
         stamp: Stamp,
-        table: &ClusterTable,
+        table: &Table,
     ) -> Vec<(String, Option<Vote>)> {
         let (mut votes, mut asked) = (Vec::new(), BTreeSet::new());
         for (&(id, _), one) in &self.0 {

@@ -17,7 +17,7 @@ impl Driver {
         if is_authority && progress.is_sealing {
             self.seal_for(progress, now);
         }
-        let table = self.lease.cluster_table();
+        let table = self.lease.table();
         let readiness = match progress.is_sealing {
             true => self.readiness(progress.number),
             false => self.parking.readiness(table),

@@ -93,7 +93,7 @@ impl Driver {
             self.colocation.spoils_sweep = self.sweep.is_some();
             self.colocation.has_leftovers = true;
         }
-        if !self.lease.cluster_table().is_parked()
+        if !self.lease.table().is_parked()
             && std::mem::take(&mut self.colocation.has_leftovers)
             && !self.pairing.is_mirror()
         {
@@ -105,8 +105,8 @@ impl Driver {
         self.colocation.work.take_if(|work| proposal.is_none_or(|it| it.id != work.id));
         if let Some(proposal) = proposal
             && let Some(outcome) = outcome(proposal).filter(|it| it.vote == Vote::Agreed)
-            && self.lease.cluster_table().epoch == proposal.epoch
-            && self.lease.cluster_table().member(self.cluster.id).is_some()
+            && self.lease.table().epoch == proposal.epoch
+            && self.lease.table().member(self.cluster.id).is_some()
         {
             self.work_for(proposal, outcome);
         }
@@ -116,7 +116,7 @@ impl Driver {
 
     fn work_for(&mut self, proposal: &Proposal, outcome: Outcome) {
         let Some(affected) = outcome.keys_of(&self.server) else { return };
-        let (id, table) = (proposal.id, self.lease.cluster_table());
+        let (id, table) = (proposal.id, self.lease.table());
         let work = self.colocation.work.get_or_insert_with(|| {
             let mut found = BTreeMap::<u16, Bulk>::new();
             for (slot, bulk) in (0..).zip(affected.by_slot()).filter(|(_, bulk)| bulk.keys > 0) {
@@ -153,7 +153,7 @@ impl Driver {
     }
 
     fn vote(&self) -> Option<Vote> {
-        let (metadata, table) = (self.server.metadata.current(), self.lease.cluster_table());
+        let (metadata, table) = (self.server.metadata.current(), self.lease.table());
         let proposal = metadata.proposal.as_ref()?;
         let of_process = vote(proposal)?;
         if of_process != Vote::Agreed || table.member(self.cluster.id).is_none() {

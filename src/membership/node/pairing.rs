@@ -168,15 +168,14 @@ impl Driver {
             }
             if is_owner {
                 tracing::info!(stream = sending.stream, "the stream to the standby has ended");
-                let retained =
-                    sending.sender.revoke().filter(|_| self.lease.cluster_table().has_tenures());
+                let retained = sending.sender.revoke().filter(|_| self.lease.table().has_tenures());
                 self.pairing.backlog = retained.map(|retained| (sending.to, retained));
             } else if self.has_switched_over(self.cluster.id, sending.stream) {
                 sending.sender.finish();
             }
         }
         self.pairing.backlog.take_if(|_| !is_owner);
-        let table = self.lease.cluster_table();
+        let table = self.lease.table();
         self.node
             .replication
             .set_recorded(table.is_protected(self.cluster.id), table.has_tenures());
@@ -200,7 +199,7 @@ impl Driver {
 
     /// Returns whether an owner's stream has ended with a switchover, so that the standby had all of it.
     fn has_switched_over(&self, owner: NodeId, stream: u64) -> bool {
-        let table = self.lease.cluster_table();
+        let table = self.lease.table();
         let mut takeovers = table.members.keys().flat_map(|&number| table.takeovers(number));
         takeovers.any(|it| it.from == owner && it.stream == stream && it.is_planned)
     }
@@ -301,14 +300,14 @@ impl Driver {
 
     /// Returns whether the table has promoted this standby although it is behind, and it still has its copy.
     fn has_chosen_copy(&self) -> bool {
-        let tenure = self.lease.cluster_table().tenure_of(self.cluster.id);
+        let tenure = self.lease.table().tenure_of(self.cluster.id);
         let copy = self.node.replication.estate.copy();
         tenure.zip(copy).is_some_and(|(it, copy)| it.is_behind() && it.heir_of == copy.basis)
     }
 
     /// Returns whether the backlog of an owner may yet bring this node's copy up to date.
     fn may_continue(&self, owner: NodeId) -> bool {
-        let table = self.lease.cluster_table();
+        let table = self.lease.table();
         let is_replaced =
             table.stream_from(owner).is_some_and(|it| it.standby.id != self.cluster.id);
         let is_free = matches!(self.pairing.duty, Duty::Idle | Duty::Receive { .. });
@@ -317,7 +316,7 @@ impl Driver {
 
     fn set_followed(&mut self, owner: Option<NodeId>) {
         self.pairing.followed = owner;
-        self.lease.set_followed(owner.filter(|_| self.lease.cluster_table().has_tenures()));
+        self.lease.set_followed(owner.filter(|_| self.lease.table().has_tenures()));
     }
 
     /// Lets this node write to the store again.
@@ -391,11 +390,7 @@ impl Driver {
         let (is_standby, estate) = (!self.pairing.has_snapshot(), &self.node.replication.estate);
         let age_s = (unix_us() / 1000).saturating_sub(estate.changed_unix_ms()) / 1000;
         if is_whole
-            && self
-                .lease
-                .cluster_table()
-                .tenure_of(self.cluster.id)
-                .is_some_and(|it| it.is_behind())
+            && self.lease.table().tenure_of(self.cluster.id).is_some_and(|it| it.is_behind())
         {
             tracing::warn!(
                 age_s,

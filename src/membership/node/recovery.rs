@@ -4,7 +4,7 @@
 use super::Driver;
 use crate::cluster::commit::{Inquiry, Stage};
 use crate::cluster::failover::pairs::Duty;
-use crate::cluster::{ClusterTable, Epoch, Fence, NodeAction, now_ms};
+use crate::cluster::{Epoch, Fence, NodeAction, Table, now_ms};
 use crate::membership::network::connections::Connections;
 use crate::membership::steps::Step;
 use crate::membership::wire::Request;
@@ -49,7 +49,7 @@ impl Recovery {
 
     /// Returns whether slots have got their next owner without this node, and other parties may have counted on the
     /// loss of their keys.
-    pub(super) fn forfeits(&self, taken: &Taken, table: &ClusterTable) -> bool {
+    pub(super) fn forfeits(&self, taken: &Taken, table: &Table) -> bool {
         taken
             .iter()
             .any(|(run, epoch)| self.heard > *epoch && table.slots.get(run.start).since != *epoch)
@@ -66,7 +66,7 @@ impl Driver {
         }
         if is_delayed
             && now >= self.recovery.delayed_ms + DELAY_MAX_MS
-            && self.lease.cluster_table().has_tenures()
+            && self.lease.table().has_tenures()
         {
             // A party is silent. The other slots of this move need not wait for it.
             for step in &self.steps {
@@ -98,7 +98,7 @@ impl Driver {
         if self.life.is_sealed() || self.pairing.has_snapshot() {
             return;
         }
-        let table = self.lease.cluster_table();
+        let table = self.lease.table();
         let successor = |node, epoch| Some(table.successor(node, epoch)?.id);
         let mut questions = self.node.ledger.questions(self.cluster.id, table.epoch, successor);
         // Those to a silent node must not crowd out the others.
@@ -114,7 +114,7 @@ impl Driver {
             // An answer would be missing from the final snapshot.
             return Vec::new();
         }
-        if epoch > self.lease.cluster_table().epoch {
+        if epoch > self.lease.table().epoch {
             return self.lease.linked(now_ms(), epoch);
         }
         self.recovery.heard = self.recovery.heard.max(epoch);
@@ -134,7 +134,7 @@ impl Driver {
 
     /// Returns whether no other process can have the state of a party that this one does not know.
     fn may_deny(&self, inquiry: &Inquiry) -> bool {
-        let table = self.lease.cluster_table();
+        let table = self.lease.table();
         let awaits_takeover = match self.lease.duty() {
             Duty::Promote { .. } => true,
             Duty::Send { .. } => false,
@@ -147,8 +147,7 @@ impl Driver {
 
     pub(super) fn send_inquiries(&mut self, inquiries: Vec<Inquiry>) {
         if let Some((authority, ..)) = self.authority.filter(|_| !inquiries.is_empty()) {
-            self.network
-                .ask(authority, Request::Inquiries(self.lease.cluster_table().epoch, inquiries));
+            self.network.ask(authority, Request::Inquiries(self.lease.table().epoch, inquiries));
         }
     }
 }

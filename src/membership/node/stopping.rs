@@ -3,7 +3,7 @@
 use super::Driver;
 use crate::cluster::life::{Cause, Command, Exit, Facts, Migration, Parked};
 use crate::cluster::outlook::Outlook;
-use crate::cluster::{ClusterTable, Fence, NodeId, SlotSet, now_ms};
+use crate::cluster::{Fence, NodeId, SlotSet, Table, now_ms};
 use crate::config::Setting;
 use crate::membership::network::connections::Connections;
 use crate::membership::steps::Step;
@@ -61,14 +61,14 @@ impl Driver {
     pub(super) fn guard_rebalancing(&mut self, now: u64) {
         if self.life.is_serving() {
             let forbids = self.copier.are_moves_optional(now, || self.lease.retained())
-                && self.lease.cluster_table().gives_back()
+                && self.lease.table().gives_back()
                 && self.server.process.has_log_or_standby();
             self.cluster.forbids_eviction.store(forbids, Relaxed);
         }
     }
 
     pub(super) fn facts(&mut self, gap_ms: u64) -> Facts {
-        let (server, table) = (&self.server, self.lease.cluster_table());
+        let (server, table) = (&self.server, self.lease.table());
         let is_closing = server.is_stopping();
         let lost = self.copier.lost();
         let is_busy = self.sweep.is_some() || self.pairing.is_closing() || self.file.is_busy();
@@ -129,7 +129,7 @@ impl Driver {
         let mut actions = Vec::new();
         match command {
             Command::AwaitStandby => {
-                let stream = self.lease.cluster_table().stream_from(self.cluster.id);
+                let stream = self.lease.table().stream_from(self.cluster.id);
                 let standby = stream.map(|it| &*it.standby.address);
                 tracing::info!(standby, "stopping: the standby takes over first");
             }
@@ -191,7 +191,7 @@ impl Driver {
                 self.server.fail();
             }
             Exit::Left { has_asked } => {
-                let (table, own) = (self.lease.cluster_table(), self.cluster.id);
+                let (table, own) = (self.lease.table(), self.cluster.id);
                 let outcome = outcome(table, own, has_asked);
                 let keys = self.node.store.lock_none(0, 0).keys_of(&self.remaining_slots());
                 let saves = |id| id != own && table.tenure_of(id).is_some_and(|it| it.saves);
@@ -210,7 +210,7 @@ impl Driver {
 
     /// Returns whether the node owns slots in the last table, or has the keys of some that are between two owners.
     fn has_slots(&self) -> bool {
-        self.lease.cluster_table().has_slots(self.cluster.id)
+        self.lease.table().has_slots(self.cluster.id)
             || self.cluster.imports.has_complete()
             || self.steps.iter().any(|step| matches!(step, Step::HandOver(_)))
     }
@@ -230,7 +230,7 @@ impl Driver {
 
 /// Returns the log line of a node that stops with this table. `has_asked` is set if it has asked the authority to let it
 /// leave.
-fn outcome(table: &ClusterTable, own: NodeId, has_asked: bool) -> &'static str {
+fn outcome(table: &Table, own: NodeId, has_asked: bool) -> &'static str {
     // If all nodes leave at once, the last ones may have given up their slots for others that have gone since.
     let is_last = table.epoch > 0 && table.members.values().all(|member| member.id == own);
     match is_last {
@@ -250,9 +250,8 @@ mod tests {
 
     #[test]
     fn a_cluster_without_nodes_takes_over_no_slots() {
-        let (own, empty) =
-            (NodeId::default(), ClusterTable { epoch: 7, ..ClusterTable::default() });
+        let (own, empty) = (NodeId::default(), Table { epoch: 7, ..Table::default() });
         assert!(outcome(&empty, own, true).contains("its keys are gone"));
-        assert!(outcome(&ClusterTable::default(), own, false).contains("has no slots"));
+        assert!(outcome(&Table::default(), own, false).contains("has no slots"));
     }
 }

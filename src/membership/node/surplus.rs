@@ -8,7 +8,7 @@
 //! `--join` names, it offers its earlier limit as its capacity. Otherwise the first of them would get half of all keys,
 //! and evict those that a later one has room for.
 
-use crate::cluster::{ClusterTable, NodeId, capacity, quotas};
+use crate::cluster::{NodeId, Table, capacity, quotas};
 use crate::config::{Setting, split_addresses};
 use crate::state::NodeHandle;
 
@@ -38,7 +38,7 @@ impl Surplus {
         now_ms: u64,
         node: &NodeHandle,
         own: NodeId,
-        table: &ClusterTable,
+        table: &Table,
         is_busy: bool,
     ) {
         let (budget, config) = (&node.store.budget, &node.server.config);

@@ -4,7 +4,7 @@ use super::log::{Log, forget_leading};
 use super::machine::Machine;
 use super::types::{Entry, LogId, Proposal, VoterAddress, VoterSets, mark, voters};
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{ClusterId, ClusterTable, GroupRule, Mark, NodeId, VoterId, holds};
+use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, VoterId, holds};
 use crate::feature::Feature;
 use crate::filesystem::sync_directory;
 use crate::membership::disk::{self, DataDir};
@@ -131,7 +131,7 @@ impl VoterDir {
     pub(super) fn found(
         &mut self,
         endpoint: VoterAddress,
-        table: &ClusterTable,
+        table: &Table,
         metadata: &Metadata,
     ) -> Result<()> {
         let first = CommittedLeaderId::new(0, 0);

@@ -4,7 +4,7 @@ use super::types::{Call, Leader, LogId, Proposal, Raft, VoterAddress};
 use super::{ANSWER, Event, Group, Phase, Running, TaskEvent};
 use crate::cluster::metadata::{Metadata, Patch};
 use crate::cluster::{
-    ClusterTable, Epoch, GroupRule, NodeId, RaftMember, Update, VoterId, VotersChange, holds,
+    Epoch, GroupRule, NodeId, RaftMember, Table, Update, VoterId, VotersChange, holds,
 };
 use crate::membership::tasks::{sleep, timeout};
 use openraft::error::{CheckIsLeaderError, RaftError};
@@ -91,7 +91,7 @@ impl Group {
     pub(in crate::membership) fn propose_patch(&self, leader: Leader, patch: Patch) {
         let Some(raft) = self.raft() else { return };
         // No table follows from this update.
-        let update = ClusterTable::default().update_since(0);
+        let update = Table::default().update_since(0);
         self.spawn(async move {
             let written = raft
                 .client_write(Proposal {

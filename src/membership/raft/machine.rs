@@ -2,7 +2,7 @@
 
 use super::types::{Entry, LogId, Membership, Meta, StorageError, Tables};
 use crate::cluster::metadata::Metadata;
-use crate::cluster::{ClusterId, ClusterTable, GroupRule, holds};
+use crate::cluster::{ClusterId, GroupRule, Table, holds};
 use crate::membership::{disk, tasks};
 use anyhow::Result;
 use openraft::storage::RaftStateMachine;
@@ -18,7 +18,7 @@ struct State {
     last: Option<LogId>,
     membership: Membership,
     metadata: Arc<Metadata>,
-    table: ClusterTable,
+    table: Table,
 }
 
 impl State {
@@ -59,7 +59,7 @@ impl State {
 #[derive(Clone, Serialize, Deserialize)]
 struct Stored {
     meta: Meta,
-    table: ClusterTable,
+    table: Table,
     #[serde(default)]
     metadata: Metadata,
 }
@@ -78,8 +78,7 @@ impl Snapshots {
     #[cfg(test)]
     pub(super) fn up_to(last: LogId) -> Self {
         let meta = Meta { last_log_id: Some(last), ..Meta::default() };
-        let stored =
-            Some(Stored { meta, table: ClusterTable::default(), metadata: Metadata::default() });
+        let stored = Some(Stored { meta, table: Table::default(), metadata: Metadata::default() });
         Snapshots { stored: Arc::new(Mutex::new(stored)), ..Snapshots::default() }
     }
 
@@ -111,7 +110,7 @@ pub(super) struct Machine {
     state: State,
     snapshots: Snapshots,
     /// Publishes the last committed table.
-    table: watch::Sender<Arc<ClusterTable>>,
+    table: watch::Sender<Arc<Table>>,
     metadata: watch::Sender<Arc<Metadata>>,
 }
 
@@ -142,7 +141,7 @@ impl Machine {
     }
 
     /// Subscribes to the last committed table.
-    pub(super) fn tables(&self) -> watch::Receiver<Arc<ClusterTable>> {
+    pub(super) fn tables(&self) -> watch::Receiver<Arc<Table>> {
         self.table.subscribe()
     }
 
@@ -192,16 +191,14 @@ impl RaftStateMachine<Tables> for Machine {
         Builder { state: self.state.clone(), snapshots: self.snapshots() }
     }
 
-    async fn begin_receiving_snapshot(
-        &mut self,
-    ) -> Result<Box<(ClusterTable, Metadata)>, StorageError> {
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<(Table, Metadata)>, StorageError> {
         Ok(Box::default())
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &Meta,
-        content: Box<(ClusterTable, Metadata)>,
+        content: Box<(Table, Metadata)>,
     ) -> Result<(), StorageError> {
         let (table, metadata) = *content;
         let stored =
@@ -249,8 +246,8 @@ mod tests {
     use crate::membership::raft::types::Proposal;
     use openraft::CommittedLeaderId;
 
-    fn proposal(index: u64, proposer: u64, last: &ClusterTable, epoch: u64) -> Entry {
-        let next = ClusterTable { epoch, ..last.clone() };
+    fn proposal(index: u64, proposer: u64, last: &Table, epoch: u64) -> Entry {
+        let next = Table { epoch, ..last.clone() };
         let (leader, of) = (CommittedLeaderId::new(proposer, 1), CommittedLeaderId::new(2, 1));
         let update = next.update_since(last.epoch);
         let proposal = Proposal { leader, expected: last.epoch, update, patch: None };
@@ -262,8 +259,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("snapshot");
         let mut machine = Machine::open(&path).unwrap();
-        let none = ClusterTable::default();
-        let first = ClusterTable { epoch: 5, ..none.clone() };
+        let none = Table::default();
+        let first = Table { epoch: 5, ..none.clone() };
         let entries = [
             proposal(0, 1, &none, 4),
             proposal(1, 2, &none, 5),

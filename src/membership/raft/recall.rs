@@ -150,7 +150,7 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::ClusterTable;
+    use crate::cluster::Table;
     use crate::membership::DataDir;
     use crate::membership::raft::directory::VoterDir;
     use crate::membership::raft::types::VoterAddress;
@@ -162,9 +162,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path().to_str().unwrap()).unwrap();
         let mut directory = VoterDir::open(&data, MEMBER).unwrap();
-        directory
-            .found(VoterAddress::default(), &ClusterTable::default(), &Default::default())
-            .unwrap();
+        directory.found(VoterAddress::default(), &Table::default(), &Default::default()).unwrap();
         let mut opened = directory.read().unwrap();
         opened.voters = vec![others.iter().chain(&[1]).map(|&id| (id, MEMBER)).collect()];
         Recall::new(1, opened)

@@ -2,7 +2,7 @@
 
 use super::runtime::PausableRuntime;
 use crate::cluster::metadata::{Metadata, Patch};
-use crate::cluster::{ClusterTable, Epoch, Mark, NodeId, Update, VoterId};
+use crate::cluster::{Epoch, Mark, NodeId, Table, Update, VoterId};
 use openraft::entry::RaftPayload;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
@@ -19,7 +19,7 @@ openraft::declare_raft_types!(
         NodeId = VoterId,
         Node = VoterAddress,
         Entry = openraft::Entry<Tables>,
-        SnapshotData = (ClusterTable, Metadata),
+        SnapshotData = (Table, Metadata),
         AsyncRuntime = PausableRuntime,
 );
 
@@ -84,8 +84,8 @@ pub(super) enum Call {
     Append(AppendEntriesRequest<Tables>),
     Vote(VoteRequest<VoterId>),
     /// At feature level 0.
-    Snapshot(Vote, Meta, ClusterTable),
-    SnapshotWithMetadata(Vote, Meta, ClusterTable, Box<Metadata>),
+    Snapshot(Vote, Meta, Table),
+    SnapshotWithMetadata(Vote, Meta, Table, Box<Metadata>),
     /// Asks which progress of the sender's log the receiver knows of.
     Recall,
     /// Asks for the voters according to the receiver's log.

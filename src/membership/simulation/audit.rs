@@ -3,7 +3,7 @@
 use super::executor::{self, Process};
 use super::keys::Keys;
 use super::standbys::Streams;
-use crate::cluster::{ClusterId, ClusterTable, Epoch, Fence, Grant, NodeId};
+use crate::cluster::{ClusterId, Epoch, Fence, Grant, NodeId, Table};
 use crate::membership::raft::{self, Stored};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ pub(super) struct Audit {
     pub(super) heard: BTreeMap<(NodeId, u64), (Process, u64)>,
     /// When heartbeats were sent, by sender and its own clock.
     sent: BTreeMap<(Process, u64), u64>,
-    tables: BTreeMap<Epoch, ClusterTable>,
+    tables: BTreeMap<Epoch, Table>,
     /// The id of the cluster in the first table of the group that a node used.
     cluster: Option<Option<ClusterId>>,
     /// The first and the last epoch that the leader of each term granted.
@@ -96,7 +96,7 @@ impl Audit {
     }
 
     /// Records the table that a node uses.
-    pub(super) fn adopted(&mut self, table: &ClusterTable) {
+    pub(super) fn adopted(&mut self, table: &Table) {
         if !self.tables.contains_key(&table.epoch) {
             self.check_losses(table);
         }
@@ -108,7 +108,7 @@ impl Audit {
     }
 
     /// Checks that a new table has not given up a node whose process runs, and was heard not long ago.
-    fn check_losses(&mut self, table: &ClusterTable) {
+    fn check_losses(&mut self, table: &Table) {
         for loss in table.losses.iter().filter(|loss| loss.epoch == table.epoch) {
             let before = self.tables.range(..table.epoch).next_back();
             let tenure = before.and_then(|(_, before)| before.tenure_of(loss.id));

@@ -3,7 +3,7 @@
 use super::executor;
 use super::network::Back;
 use super::terms::{in_process, lead, open};
-use crate::cluster::{ClusterTable, NodeId};
+use crate::cluster::{NodeId, Table};
 use crate::membership::network::connections::Channel;
 use crate::membership::raft::{Event, Group, VoterAddress};
 use crate::membership::tasks::{sleep, timeout};
@@ -33,7 +33,7 @@ async fn count_refused(mut group: Group, requests: u64) -> usize {
 fn requests_do_not_pile_up_while_the_disk_hangs() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
-    let table = |epoch| ClusterTable { epoch, ..ClusterTable::default() };
+    let table = |epoch| Table { epoch, ..Table::default() };
     executor::begin(0);
     let refused = in_process(async move {
         let data = open(&path);

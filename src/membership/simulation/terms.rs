@@ -2,7 +2,7 @@
 //! based on leases and tables that may no longer hold.
 
 use super::executor;
-use crate::cluster::{ClusterTable, GroupRule, NodeId, now_ms, take_out};
+use crate::cluster::{GroupRule, NodeId, Table, now_ms, take_out};
 use crate::membership::DataDir;
 use crate::membership::raft::{Event, Group, Leader, VoterAddress};
 use std::cell::RefCell;
@@ -43,7 +43,7 @@ pub(super) async fn lead(group: &mut Group) -> Leader {
 fn late_requests(without: Option<GroupRule>) -> (bool, bool) {
     let dir = tempfile::tempdir().unwrap();
     let endpoint = VoterAddress { member: NodeId([1; 20]), address: "10.0.0.1:6379".to_owned() };
-    let table = |epoch| ClusterTable { epoch, ..ClusterTable::default() };
+    let table = |epoch| Table { epoch, ..Table::default() };
     take_out(without);
     executor::begin(0);
     let (path, own) = (dir.path().to_owned(), endpoint.clone());

@@ -209,8 +209,7 @@ impl World {
         let names = named.iter().map(|&host| address(host)).collect::<Vec<_>>().join(",");
         let cluster = self.process(host).and(self.hosts.borrow()[host].cluster.clone());
         cluster.is_some_and(|cluster| {
-            let order =
-                crate::command::voter_order(&cluster.cluster_view(), action.as_bytes(), &names);
+            let order = crate::command::voter_order(&cluster.view(), action.as_bytes(), &names);
             order.is_ok_and(|order| {
                 tracing::info!(host, action, names, "a command");
                 cluster.order(Order::Voters(order))
@@ -225,7 +224,7 @@ impl World {
 
     /// Returns the group as this coordinator shows it to operators.
     pub(super) fn group(&self, host: usize) -> GroupStatus {
-        let view = self.hosts.borrow()[host].cluster.as_ref().map(|cluster| cluster.cluster_view());
+        let view = self.hosts.borrow()[host].cluster.as_ref().map(|cluster| cluster.view());
         let status = view.and_then(|view| view.status.clone());
         status.and_then(|status| status.group).unwrap_or_default()
     }
@@ -388,11 +387,11 @@ impl World {
                 }
             }
             let mut audit = self.audit.borrow_mut();
-            if lease.cluster_table().epoch != epoch {
-                epoch = lease.cluster_table().epoch;
-                audit.adopted(lease.cluster_table());
+            if lease.table().epoch != epoch {
+                epoch = lease.table().epoch;
+                audit.adopted(lease.table());
                 if authority.is_some_and(|(_, group, _)| group != 0) {
-                    audit.belongs_to(lease.cluster_table().cluster);
+                    audit.belongs_to(lease.table().cluster);
                 }
             }
             audit.check_owners();

@@ -2,7 +2,7 @@
 //! slots that never completes: they hide them, and would remove them.
 
 use crate::cluster::migration::colocation::{HALT_MS, Vote};
-use crate::cluster::{ClusterTable, Member, SlotSet};
+use crate::cluster::{Member, SlotSet, Table};
 use crate::journal::Reader;
 use crate::migration::transfer::target::{REPLY_MAX, Target, now_ms};
 use crate::slot::RuleChange;
@@ -24,7 +24,7 @@ pub(crate) async fn copy(
     node: NodeHandle,
     names: Names,
     change: &RuleChange,
-    table: &ClusterTable,
+    table: &Table,
 ) -> Result<Vote> {
     let own = node.server.member().context("it is no member")?.id;
     let (mut slots, mut by_owner) = (SlotSet::default(), BTreeMap::<u16, Names>::new());

@@ -14,7 +14,7 @@ mod survey;
 
 use super::target::{NO_ROOM, NoRoom};
 use super::{Backlog, Progress, Taken, Transfer, among};
-use crate::cluster::{ClusterHandle, ClusterTable, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet};
+use crate::cluster::{ClusterHandle, Copied, DEBOUNCE_MAX_MS, Move, NodeId, SlotSet, Table};
 use crate::state::NodeHandle;
 use drain::Drain;
 use failures::{Failures, RETRY_MAX_MS, RETRY_MS};
@@ -176,7 +176,7 @@ impl Copier {
     }
 
     /// Sets the slots to copy. Transfers of slots that still move to the same node continue.
-    pub(crate) fn set_moves(&mut self, moves: &[Move], table: &ClusterTable) {
+    pub(crate) fn set_moves(&mut self, moves: &[Move], table: &Table) {
         if moves.is_empty() && !self.destinations.is_empty() {
             // All slots have moved, so `--force` ends.
             self.forced_ms = None;
@@ -549,7 +549,7 @@ impl Copier {
 
     /// Gives up next owners that the newest table has removed. A handover would wait for them until its timeouts, and
     /// so would all other slots that move to or from this node.
-    pub(crate) fn give_up_lost(&mut self, table: &ClusterTable) {
+    pub(crate) fn give_up_lost(&mut self, table: &Table) {
         self.transfers.retain(|running| table.number(running.to).is_some());
         self.destinations
             .iter_mut()
@@ -557,7 +557,7 @@ impl Copier {
     }
 
     /// Directs taken slots to the next owners that the table names. The plan may have changed since the last grant.
-    pub(crate) fn follow_table(&mut self, taken: &Taken, table: &ClusterTable) {
+    pub(crate) fn follow_table(&mut self, taken: &Taken, table: &Table) {
         self.kept = table.gives_back().then(SlotSet::default);
         for (run, slot) in taken.iter().flat_map(|(run, _)| table.slots.within(run.clone())) {
             let Some(next) = slot.next.and_then(|number| table.members.get(&number)) else {

@@ -1,7 +1,7 @@
 //! The commands that clients of Redis Cluster use.
 
 use super::{ALL, Peer, table};
-use crate::cluster::{ClusterView, Member, NodeId};
+use crate::cluster::{Member, NodeId, View};
 use std::sync::Arc;
 
 #[test]
@@ -39,7 +39,7 @@ fn the_cluster_as_redis_clusters_clients_see_it() {
     let info = one.conn().text("CLUSTER INFO");
     assert!(info.starts_with("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n"), "{info}");
     assert!(info.contains("\r\ncluster_current_epoch:9\r\ncluster_my_epoch:9\r\n"), "{info}");
-    let view = ClusterView { table: shared, down: vec![two.cluster.id], status: None, at_ms: 0 };
+    let view = View { table: shared, down: vec![two.cluster.id], status: None, at_ms: 0 };
     one.cluster.publish_view(Arc::new(view));
     let nodes = one.conn().text("CLUSTER NODES");
     let (first, second) = (&one.cluster.address, &two.cluster.address);

@@ -138,10 +138,7 @@ impl Purge {
         let request = if cursor == 0 && !options.is_dry { Request::Void } else { Request::Scan };
         Ok(Purge {
             started: call.started,
-            epoch: call
-                .server
-                .cluster_handle()
-                .map_or(0, |cluster| cluster.cluster_view().table.epoch),
+            epoch: call.server.cluster_handle().map_or(0, |cluster| cluster.view().table.epoch),
             request,
             refused_since: None,
             is_sent: false,
@@ -324,7 +321,7 @@ impl Purge {
         let Some(cluster) = server.cluster_handle().filter(|_| self.epoch > 0) else {
             return Ok(());
         };
-        let view = cluster.cluster_view();
+        let view = cluster.view();
         let loss = view.table.losses.iter().find(|loss| loss.epoch > self.epoch);
         loss.map_or(Ok(()), |loss| {
             Err(Error::from(format!("ERR node {} has failed", loss.address)))

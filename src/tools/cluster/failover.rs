@@ -3,7 +3,7 @@
 use super::machines;
 use super::members::announced;
 use super::overview::{ask, description};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::paint::harmless;
 use crate::cluster::NodeId;
@@ -22,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// # Errors
 ///
 /// The server cannot be reached or refuses, or the standby has not taken over.
-pub(crate) fn failover(options: &ClientOptions, node: &str) -> Result<ExitCode> {
+pub(crate) fn failover(options: &Options, node: &str) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let overview = description(&mut connection)?;
         let node = announced(&overview, node)?;

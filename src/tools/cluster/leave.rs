@@ -5,11 +5,11 @@ use super::machines;
 use super::members::announced;
 use super::overview::{ask, description, node_reports};
 use super::rebalance::{failure, is_stuck};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::human;
 use crate::client::progress::Progress;
-use crate::cluster::{Description, MemberState, NodeId, Warning};
+use crate::cluster::{MemberState, NodeId, Overview, Warning};
 use crate::logging::print_line;
 use crate::migration::transfer::target::NO_ROOM;
 use crate::report::Standbys;
@@ -74,12 +74,7 @@ impl Departure {
 /// # Errors
 ///
 /// The server cannot be reached or refuses, the keys do not fit, or the node does not stop.
-pub(crate) fn run(
-    options: &ClientOptions,
-    node: &str,
-    wait: bool,
-    force: bool,
-) -> Result<ExitCode> {
+pub(crate) fn run(options: &Options, node: &str, wait: bool, force: bool) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let before = description(&mut connection)?;
         let Some(machine) = machines::find(&before.machines, &announced(&before, node)?) else {
@@ -93,10 +88,10 @@ pub(crate) fn run(
 }
 
 /// Returns whether all keys are kept.
-fn leave_node(options: &ClientOptions, node: &str, wait: bool, force: bool) -> Result<bool> {
+fn leave_node(options: &Options, node: &str, wait: bool, force: bool) -> Result<bool> {
     let mut connection = Connection::open(options)?;
     let before = description(&mut connection)?;
-    let Description { lost_keys, standbys, warnings, .. } = &before;
+    let Overview { lost_keys, standbys, warnings, .. } = &before;
     let node = &*announced(&before, node)?;
     let waits =
         warnings.iter().any(|it| it.kind == Warning::SLOTS_WAIT) || find(&before, node).is_none();
@@ -172,7 +167,7 @@ struct Awaited {
 }
 
 /// Returns the owner that is down, if it or its standby has this name.
-fn awaited(overview: &Description, standbys: Option<&Standbys>, name: &str) -> Option<Awaited> {
+fn awaited(overview: &Overview, standbys: Option<&Standbys>, name: &str) -> Option<Awaited> {
     let mut down = overview.nodes.iter().filter(|(owner, _)| overview.down.contains(&owner.id));
     down.find_map(|(owner, slots)| {
         let pair = standbys.iter().flat_map(|all| &all.pairs).find(|it| it.owner == owner.address);
@@ -249,7 +244,7 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
             Err(_) if is_asked => return Ok(departure),
             Err(error) => return Err(error),
         };
-        let Description { ref lost_keys, is_draining, ref standbys, .. } = overview;
+        let Overview { ref lost_keys, is_draining, ref standbys, .. } = overview;
         if overview.nodes.iter().any(|(node, _)| Some(node.id.to_string()) == heir) {
             bail!(
                 "the standby of the node has taken over its remaining slots and keys: to move them, make that leave"
@@ -338,7 +333,7 @@ fn lost_by(lost_keys: &[(NodeId, u64)], id: &str) -> Option<u64> {
 }
 
 /// Returns the full id of the given node, if the server knows it. A new node may have the address of one that is down.
-fn find(overview: &Description, node: &str) -> Option<String> {
+fn find(overview: &Overview, node: &str) -> Option<String> {
     let members = || overview.status.iter().flat_map(|status| &status.members);
     let is_down = |id: NodeId| {
         overview.down.contains(&id)
@@ -361,7 +356,7 @@ mod tests {
             format!(r#"[{{"id": "{id}", "address": "{address}", "capacity": 1}}, 5]"#)
         };
         let [old, new] = [1, 0xAB].map(|number| member(number, "Host1:6379"));
-        let overview: Description = serde_json::from_str(&format!(
+        let overview: Overview = serde_json::from_str(&format!(
             r#"{{"id": "{id}", "is_coordinator": true, "service": {{}}, "epoch": 1, "nodes": [{old}, {new}],
                 "down": ["{down}"], "has_lease": null, "status": null}}"#,
             id = "02".repeat(20),

@@ -4,14 +4,14 @@ use super::losses::Losses;
 use super::overview::{Refusal, ask, description, node_reports};
 use super::rebalance::failure;
 use super::voters;
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::human::thousands;
 use crate::client::paint::{Line, Style, harmless};
 use crate::client::progress::Progress;
 use crate::client::table::{Kind, Table};
 use crate::cluster::status::Tolerance;
-use crate::cluster::{Description, Machine};
+use crate::cluster::{Machine, Overview};
 use crate::logging::print_line;
 use crate::resp::ErrorCode;
 use anyhow::{Result, bail, ensure};
@@ -70,10 +70,10 @@ pub(crate) fn find<'a>(machines: &'a [Machine], name: &str) -> Option<&'a Machin
 
 /// Removes a server. `leave_node` removes one of its nodes, and returns whether all keys are kept. So does this.
 pub(crate) fn leave(
-    options: &ClientOptions,
-    (machine, before): (&Machine, &Description),
+    options: &Options,
+    (machine, before): (&Machine, &Overview),
     force: bool,
-    leave_node: impl Fn(&ClientOptions, &str) -> Result<bool>,
+    leave_node: impl Fn(&Options, &str) -> Result<bool>,
 ) -> Result<bool> {
     let is_other =
         |it: &&Machine| it.address != machine.address && it.is_server && it.state == "up";
@@ -84,7 +84,7 @@ pub(crate) fn leave(
         .any(|member| member.id == before.id && member.address == machine.address);
     // Its own coordinator ends with its last node.
     let options = &match before.machines.iter().find(is_other).filter(|_| is_asked) {
-        Some(other) => ClientOptions { addr: other.address.clone(), ..options.clone() },
+        Some(other) => Options { addr: other.address.clone(), ..options.clone() },
         None => options.clone(),
     };
     let is_down = machine.state == "down";
@@ -119,7 +119,7 @@ pub(crate) fn leave(
 }
 
 /// Takes a server that is down out of the voters, if it is one.
-fn remove_voter(options: &ClientOptions, machine: &Machine) -> Result<()> {
+fn remove_voter(options: &Options, machine: &Machine) -> Result<()> {
     let is_voter = || -> Result<bool> {
         let status = description(&mut Connection::open(options)?)?.status;
         let mut all = status.iter().flat_map(|it| &it.group).flat_map(|it| &it.voters);
@@ -159,7 +159,7 @@ fn server_to_start(machines: &[Machine]) -> Option<String> {
 
 /// Has the cluster forget a server that is down, and waits until it has one owner less, if it has one too many. Returns
 /// whether all keys are kept. `force` accepts that the remaining owners evict keys.
-fn shrink(options: &ClientOptions, machine: &Machine, force: bool) -> Result<bool> {
+fn shrink(options: &Options, machine: &Machine, force: bool) -> Result<bool> {
     let (mut connection, mut progress) =
         (Connection::open(options)?, Progress::new("of a primary's keys copied"));
     let nodes = node_reports(&mut connection);

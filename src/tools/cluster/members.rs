@@ -1,6 +1,6 @@
 //! Finds the member that a user means by an address, such as `localhost:5000` for `127.0.0.1:5000`.
 
-use crate::cluster::Description;
+use crate::cluster::Overview;
 use crate::config::{canonical, port_of};
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::net::ToSocketAddrs;
 
 /// Returns the address under which the cluster knows the member at `name`. An id, or an address that leads to no member,
 /// stays as it is, for the server to judge.
-pub(crate) fn announced(overview: &Description, name: &str) -> Result<String> {
+pub(crate) fn announced(overview: &Overview, name: &str) -> Result<String> {
     let Some(port) = port_of(name) else { return Ok(name.to_owned()) };
     let mut known: BTreeSet<&str> = overview.nodes.iter().map(|(node, _)| &*node.address).collect();
     if let Some(status) = &overview.status {

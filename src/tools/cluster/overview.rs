@@ -3,8 +3,8 @@
 use crate::client::connection::Connection;
 use crate::client::paint::{self, Terminal};
 use crate::client::reply;
-use crate::cluster::{Description, NodeId};
-use crate::report::{NodeReport, Statistics};
+use crate::cluster::{NodeId, Overview};
+use crate::report::{NodeReport, Report};
 use crate::resp::ErrorCode;
 use anyhow::{Context, Result, bail};
 use std::io::{self, IsTerminal};
@@ -13,7 +13,7 @@ use std::io::{self, IsTerminal};
 const WHOLE_WIDTH: usize = 200;
 
 /// Returns the queried server's view of its cluster.
-pub(crate) fn description(connection: &mut Connection) -> Result<Description> {
+pub(crate) fn description(connection: &mut Connection) -> Result<Overview> {
     let body = ask(connection, &["LARDER", "CLUSTER"])?;
     serde_json::from_str(&body).context("this version of larder does not understand its reply")
 }
@@ -44,7 +44,7 @@ impl std::fmt::Display for Refusal {
 }
 
 /// Explains why a server has no status from the authority. `what` is what it does not know therefore.
-pub(crate) fn no_status(overview: &Description, what: &str) -> String {
+pub(crate) fn no_status(overview: &Overview, what: &str) -> String {
     let problem = paint::harmless(&overview.service.problem);
     match overview.is_coordinator {
         false => format!("a node does not know {what}: ask a coordinator"),
@@ -65,7 +65,7 @@ pub(crate) fn wide_terminal() -> Terminal {
 /// Returns the statistics of each node, or nothing.
 pub(crate) fn node_reports(connection: &mut Connection) -> Vec<NodeReport> {
     let text = ask(connection, &["LARDER", "STATS", "JSON"]).ok();
-    let report: Option<Statistics> = text.and_then(|text| serde_json::from_str(&text).ok());
+    let report: Option<Report> = text.and_then(|text| serde_json::from_str(&text).ok());
     report.map(|report| report.nodes).unwrap_or_default()
 }
 

@@ -5,13 +5,13 @@
 
 use super::losses::Losses;
 use super::overview::{ask, description, no_status, node_reports, short, wide_terminal};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::human;
 use crate::client::paint::{self, Line, Style};
 use crate::client::progress::Progress;
 use crate::client::table::{Kind, Table};
-use crate::cluster::{Description, Machine, MemberState, MemberStatus, NodeId, Role, Status};
+use crate::cluster::{Machine, MemberState, MemberStatus, NodeId, Overview, Role, Status};
 use crate::logging::print_line;
 use crate::report::NodeReport;
 use anyhow::{Result, bail};
@@ -45,7 +45,7 @@ const FILLING: Duration = Duration::from_secs(1800);
 ///
 /// The server cannot be reached or refuses, no slot can move, or keys cannot be copied.
 pub(crate) fn run(
-    options: &ClientOptions,
+    options: &Options,
     dry_run: bool,
     force: bool,
     nodes: Option<usize>,
@@ -152,7 +152,7 @@ fn wait_for_nodes(connection: &mut Connection, wanted: usize) -> Result<()> {
 }
 
 /// Returns why nodes that are up do not count.
-fn problems(overview: &Description) -> Vec<String> {
+fn problems(overview: &Overview) -> Vec<String> {
     let service = &overview.service;
     let is_cut_off = overview.status.is_none() || !service.unreachable.is_empty();
     let unreachable = Some(service.problem.clone()).filter(|it| is_cut_off && !it.is_empty());
@@ -162,7 +162,7 @@ fn problems(overview: &Description) -> Vec<String> {
 
 /// Counts the nodes that are up, in the table, and not known to be unreachable. A server counts once, if it has an owner:
 /// its second node may stand in for a machine that is missing.
-fn present(overview: &Description) -> usize {
+fn present(overview: &Overview) -> usize {
     let members = overview.status.iter().flat_map(|status| &status.members);
     let is_present = |member: &&MemberStatus| {
         let in_table = overview.nodes.iter().any(|(node, _)| node.id == member.id);
@@ -206,7 +206,7 @@ impl LostSlots {
 }
 
 /// Returns the status after each node has sent a heartbeat. CONFIG SET may just have changed the memory of a node.
-fn news(connection: &mut Connection) -> Result<Description> {
+fn news(connection: &mut Connection) -> Result<Overview> {
     let began = Instant::now();
     loop {
         let overview = description(connection)?;
@@ -225,7 +225,7 @@ fn news(connection: &mut Connection) -> Result<Description> {
 }
 
 /// Returns the status of the cluster if slots can move.
-fn movable(overview: &Description) -> Result<&Status> {
+fn movable(overview: &Overview) -> Result<&Status> {
     let Some(status) = &overview.status else {
         bail!(no_status(overview, "how slots are shared out"));
     };
@@ -443,10 +443,10 @@ mod tests {
             let (id, address) = (member.id, member.address.clone());
             (Member { id, address, capacity: 1 }, 1)
         };
-        let mut overview = Description {
+        let mut overview = Overview {
             nodes: members.iter().map(in_table).collect(),
             status: Some(Status { members, ..Status::default() }),
-            ..Description::of(
+            ..Overview::of(
                 &ClusterHandle::new(NodeId([9; 20]), "h:1".to_owned(), Secret::of(b"key"), None).0,
             )
         };

@@ -3,14 +3,14 @@
 use super::overview::{ask, node_reports, short, wide_terminal};
 use super::rebalance;
 use super::voters;
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::human;
 use crate::client::paint::{self, Line, Style};
 use crate::client::standbys;
 use crate::client::stats::json;
 use crate::client::table::{Kind, Table};
-use crate::cluster::{Description, Member, MemberState, MemberStatus, Role, Status, Warning};
+use crate::cluster::{Member, MemberState, MemberStatus, Overview, Role, Status, Warning};
 use crate::report::{NodeReport, Standbys};
 use anyhow::{Context, Result};
 use std::io::{self, Write};
@@ -30,12 +30,12 @@ const NOT_SERVING: u8 = 3;
 /// # Errors
 ///
 /// The server cannot be reached, refuses the login, or is not a member of a cluster.
-pub(crate) fn run(options: &ClientOptions, as_json: bool) -> Result<ExitCode> {
+pub(crate) fn run(options: &Options, as_json: bool) -> Result<ExitCode> {
     let mut is_well = true;
     let done = Connection::open(options).and_then(|mut connection| {
         let body = ask(&mut connection, &["LARDER", "CLUSTER"])?;
         let not_understood = "this version of larder does not understand its reply";
-        let overview: Description = serde_json::from_str(&body).context(not_understood)?;
+        let overview: Overview = serde_json::from_str(&body).context(not_understood)?;
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         let waits = overview.warnings.iter().any(|warning| warning.kind == Warning::SLOTS_WAIT);
         is_well = overview.service.serves_all()
@@ -63,7 +63,7 @@ pub(crate) fn run(options: &ClientOptions, as_json: bool) -> Result<ExitCode> {
     Ok(if is_well { code } else { ExitCode::from(NOT_SERVING) })
 }
 
-fn show(connection: &mut Connection, overview: &Description) -> Result<()> {
+fn show(connection: &mut Connection, overview: &Overview) -> Result<()> {
     // The page is useful without the statistics, too.
     let nodes = node_reports(connection);
     let terminal = wide_terminal();
@@ -75,7 +75,7 @@ fn show(connection: &mut Connection, overview: &Description) -> Result<()> {
 }
 
 /// Returns the lines of the page.
-fn lines(overview: &Description, nodes: &[NodeReport], width: usize) -> Vec<Line> {
+fn lines(overview: &Overview, nodes: &[NodeReport], width: usize) -> Vec<Line> {
     let (standbys, machines) = (overview.standbys.as_ref(), &overview.machines[..]);
     let mut lines = Vec::new();
     let problem = &overview.service.problem;
@@ -164,11 +164,11 @@ fn lines(overview: &Description, nodes: &[NodeReport], width: usize) -> Vec<Line
 }
 
 /// Returns whether each machine runs `larder server`.
-fn has_only_servers(overview: &Description) -> bool {
+fn has_only_servers(overview: &Overview) -> bool {
     !overview.machines.is_empty() && overview.machines.iter().all(|machine| machine.is_server)
 }
 
-fn headline(overview: &Description, members: &[MemberStatus]) -> Line {
+fn headline(overview: &Overview, members: &[MemberStatus]) -> Line {
     if has_only_servers(overview) {
         let all = overview.machines.len();
         let up = overview.machines.iter().filter(|machine| machine.state == "up").count();
@@ -200,12 +200,7 @@ fn serves(state: MemberState) -> bool {
 }
 
 /// Returns a summary of ongoing changes. A bar shows how many of the moving keys have been copied, if there is room.
-fn changes(
-    overview: &Description,
-    status: &Status,
-    nodes: &[NodeReport],
-    width: usize,
-) -> Vec<Line> {
+fn changes(overview: &Overview, status: &Status, nodes: &[NodeReport], width: usize) -> Vec<Line> {
     let mut changes = Vec::new();
     for (state, what) in [
         (MemberState::Joining, "joining"),
@@ -358,7 +353,7 @@ fn heard(member: &MemberStatus) -> String {
 }
 
 /// Returns the members that a node knows of.
-fn of_node(overview: &Description) -> Table {
+fn of_node(overview: &Overview) -> Table {
     let mut table = Table::new(&[
         ("member", Kind::Name(8)),
         ("address", Kind::Name(14)),
@@ -411,13 +406,13 @@ mod tests {
         let mut report = NodeReport { addr: address.clone(), up: true, ..NodeReport::default() };
         (report.cache.keys, report.cache.used_bytes) = (2400, 10 << 20);
         let (local, _) = ClusterHandle::new(NodeId([9; 20]), address, Secret::of(b"key"), None);
-        let mut overview = Description::of(&local);
+        let mut overview = Overview::of(&local);
         overview.service.authority_heard = true;
         overview
             .nodes
             .push((Member { id: node.id, address: node.address.clone(), capacity: 1 }, 1));
         let mut status = Status { members: vec![node], planned: 8192, ..Status::default() };
-        let page = |overview: &Description, status: &Status, width| {
+        let page = |overview: &Overview, status: &Status, width| {
             let lines = changes(overview, status, std::slice::from_ref(&report), width);
             lines.iter().map(|line| line.paint(false) + "\n").collect::<String>()
         };
@@ -438,7 +433,7 @@ mod tests {
     fn a_node_that_knows_no_others_shows_no_table() {
         let own =
             ClusterHandle::new(NodeId([9; 20]), "h:1".to_owned(), Secret::of(b"key"), Some(1));
-        let page = lines(&Description::of(&own.0), &[], 80);
+        let page = lines(&Overview::of(&own.0), &[], 80);
         let page: Vec<String> = page.iter().map(|line| line.paint(false)).collect();
         assert!(page.iter().any(|line| line.starts_with("A node knows only")), "{page:?}");
         assert!(!page.windows(2).any(|pair| pair == ["", ""]), "{page:?}");

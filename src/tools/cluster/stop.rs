@@ -2,7 +2,7 @@
 
 use super::overview::ask;
 use crate::client::connection::Connection;
-use crate::client::{ClientOptions, human, paint, progress};
+use crate::client::{Options, human, paint, progress};
 use crate::cluster::stop::{Phase, Progress};
 use crate::logging::print_line;
 use anyhow::{Context, Result, bail};
@@ -20,7 +20,7 @@ const ENDING: Duration = Duration::from_secs(30);
 /// # Errors
 ///
 /// The server cannot be reached or refuses, or the stop is called off.
-pub(crate) fn stop(options: &ClientOptions, force: bool) -> Result<ExitCode> {
+pub(crate) fn stop(options: &Options, force: bool) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let mut request = vec!["LARDER", "STOP"];
         request.extend(force.then_some("FORCE"));

@@ -1,9 +1,9 @@
 //! `larder cluster upgrade`: raises the feature level of a cluster.
 
 use super::overview::{ask, description};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
-use crate::cluster::Description;
+use crate::cluster::Overview;
 use crate::feature::{Feature, LEVEL};
 use crate::logging::print_line;
 use anyhow::{Context, Result, bail};
@@ -14,7 +14,7 @@ use std::process::ExitCode;
 /// # Errors
 ///
 /// The server cannot be reached, or not all members support the level.
-pub(crate) fn upgrade(options: &ClientOptions) -> Result<ExitCode> {
+pub(crate) fn upgrade(options: &Options) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let had_atomicity = description(&mut connection).is_ok_and(|it| Feature::Transactions.is_on_at(it.feature_level));
         match ask(&mut connection, &["LARDER", "UPGRADE"]) {
@@ -24,7 +24,7 @@ pub(crate) fn upgrade(options: &ClientOptions) -> Result<ExitCode> {
             asked => asked?,
         };
         let text = ask(&mut connection, &["LARDER", "CLUSTER"])?;
-        let Description { feature_level, atomicity, .. } = serde_json::from_str(&text)
+        let Overview { feature_level, atomicity, .. } = serde_json::from_str(&text)
             .context("this version of larder does not understand its reply")?;
         print_line(&format!("Done: the cluster has feature level {feature_level}."));
         if feature_level < LEVEL {

@@ -2,11 +2,11 @@
 
 use super::members::announced;
 use super::overview::{ask, description, no_status, short, wide_terminal};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::paint::{self, Line, Style};
 use crate::client::table::{Kind, Table};
-use crate::cluster::{Description, GroupStatus, ORDER_MS, VoterStatus};
+use crate::cluster::{GroupStatus, ORDER_MS, Overview, VoterStatus};
 use crate::logging::print_line;
 use anyhow::{Result, bail};
 use std::io::{self, Write};
@@ -56,7 +56,7 @@ impl Action {
 /// # Errors
 ///
 /// The server cannot be reached, refuses the login or is no coordinator of a cluster.
-pub(crate) fn list(options: &ClientOptions) -> Result<ExitCode> {
+pub(crate) fn list(options: &Options) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let overview = description(&mut connection)?;
         let terminal = wide_terminal();
@@ -71,7 +71,7 @@ pub(crate) fn list(options: &ClientOptions) -> Result<ExitCode> {
 /// # Errors
 ///
 /// The server cannot be reached, refuses, or the change is not made in time.
-pub(crate) fn order(options: &ClientOptions, action: Action, names: &str) -> Result<ExitCode> {
+pub(crate) fn order(options: &Options, action: Action, names: &str) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let before = description(&mut connection).ok();
         let names = names.split(',').map(str::trim).map(|name| match &before {
@@ -134,7 +134,7 @@ pub(crate) fn summary(group: &GroupStatus) -> String {
     }
 }
 
-fn lines(overview: &Description, width: usize) -> Result<Vec<Line>> {
+fn lines(overview: &Overview, width: usize) -> Result<Vec<Line>> {
     let Some(status) = &overview.status else { bail!(no_status(overview, "the voters")) };
     let Some(group) = status.group.as_ref().filter(|group| group.term > 0) else {
         let text = format!(

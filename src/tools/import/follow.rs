@@ -8,7 +8,7 @@ use super::replica::{self, Feed};
 use super::spool::Spool;
 use super::target::OWN_TIME;
 use super::wire::{Wire, items, open_source, patience, text};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::human::bytes;
 use crate::dump::rdb::{Origin, Reader, Record};
 use crate::extensions::bloom::Shape;
@@ -33,13 +33,13 @@ const IDLE: Duration = Duration::from_millis(50);
 const REPEAT: Duration = Duration::from_secs(1);
 
 /// Loads a snapshot of the source.
-pub(super) fn copy(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
+pub(super) fn copy(source: &Options, loader: &mut Loader) -> Result<()> {
     let feed = start(source, loader, false)?;
     load(&feed, loader, false).map(drop)
 }
 
 /// Does the same, and follows the source.
-pub(super) fn follow(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
+pub(super) fn follow(source: &Options, loader: &mut Loader) -> Result<()> {
     let feed = start(source, loader, true)?;
     let positions = position::watch(source)?;
     loader.target.skipped.keys = Some(BTreeMap::new());
@@ -73,7 +73,7 @@ pub(super) fn follow(source: &ClientOptions, loader: &mut Loader) -> Result<()> 
     }
 }
 
-fn start(source: &ClientOptions, loader: &mut Loader, follows: bool) -> Result<Arc<Feed>> {
+fn start(source: &Options, loader: &mut Loader, follows: bool) -> Result<Arc<Feed>> {
     let mut wire = open_source(source)?;
     let info = text(&wire.ask("INFO")?);
     if follows {
@@ -109,7 +109,7 @@ fn check_filter_defaults(wire: &mut Wire) -> Result<()> {
     Ok(())
 }
 
-fn check_role(source: &ClientOptions, role: Role) -> Result<()> {
+fn check_role(source: &Options, role: Role) -> Result<()> {
     if role == Role::Writable {
         bail!(
             "{} is a replica that takes writes, which it does not pass on: follow its master, or set \
@@ -315,7 +315,7 @@ impl<'a> Follower<'a> {
 
     /// Returns the moment after which no update may come, and their number until then. A replica may lag itself, so
     /// its master must have been heard since the target has caught up.
-    fn quiet_since(&mut self, source: &ClientOptions) -> Result<Option<(Instant, u64)>> {
+    fn quiet_since(&mut self, source: &Options) -> Result<Option<(Instant, u64)>> {
         let Some((caught_up, _)) = self.caught_up.filter(|_| self.role != Role::Master) else {
             return Ok(self.caught_up);
         };
@@ -336,7 +336,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns whether the target is known to have all writes.
-    fn is_done(&mut self, source: &ClientOptions, signalled: Instant) -> Result<bool> {
+    fn is_done(&mut self, source: &Options, signalled: Instant) -> Result<bool> {
         let (addr, offset) = (&source.addr, self.offset);
         let is_drained = offset + self.unread.len() as u64 >= self.feed.received.load(Relaxed);
         if is_drained && self.heard.max(signalled).elapsed() > source.timeout.max(REPEAT) {

@@ -6,7 +6,7 @@ use super::position::Role;
 use super::skipped::Skipped;
 use super::target::{Stored, Target};
 use super::wire::{Wire, field};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::human::{bytes, duration, thousands};
 use crate::client::outcome::remark;
 use crate::client::progress::Progress;
@@ -36,7 +36,7 @@ pub(super) struct Loader {
 }
 
 impl Loader {
-    pub(super) fn connect(target: &ClientOptions, rules: Rules) -> Result<Self> {
+    pub(super) fn connect(target: &Options, rules: Rules) -> Result<Self> {
         Ok(Loader {
             target: Target::connect(target, rules)?,
             progress: Progress::new("imported"),

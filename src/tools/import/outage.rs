@@ -1,7 +1,7 @@
 //! Lets an import go on after a server of the target has failed or stood still.
 
 use super::wire::Wire;
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::cluster::{Role, Status};
 use crate::resp::ErrorCode;
 use crate::server::failure::MAY_HAVE_RUN;
@@ -45,14 +45,14 @@ impl std::error::Error for InDoubt {}
 /// The servers through which the target can be reached.
 #[derive(Clone)]
 pub(super) struct Servers {
-    pub(super) options: ClientOptions,
+    pub(super) options: Options,
     /// The address that the user has given comes first. Empty unless the target is a cluster with several nodes.
     addresses: Vec<String>,
     current: usize,
 }
 
 impl Servers {
-    pub(super) fn new(options: &ClientOptions, status: Option<&Status>) -> Self {
+    pub(super) fn new(options: &Options, status: Option<&Status>) -> Self {
         let of =
             |role| status.into_iter().flat_map(|it| &it.members).filter(move |it| it.role == role);
         let mut addresses = vec![options.addr.clone()];
@@ -66,7 +66,7 @@ impl Servers {
     /// Connects to the current server.
     pub(super) fn open(&self) -> Result<Wire> {
         let addr = self.addresses.get(self.current).unwrap_or(&self.options.addr).clone();
-        Wire::open(&ClientOptions { addr, ..self.options.clone() }).map_err(|it| self.lost(it))
+        Wire::open(&Options { addr, ..self.options.clone() }).map_err(|it| self.lost(it))
     }
 
     /// Makes the next server the current one.

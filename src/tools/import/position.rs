@@ -1,7 +1,7 @@
 //! Asks the source how far its stream of commands has come: for the lag, and for the time at which commands ran.
 
 use super::wire::{Wire, field, text};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use anyhow::Result;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
@@ -42,7 +42,7 @@ impl Role {
 }
 
 /// Starts a thread that asks again and again.
-pub(super) fn watch(source: &ClientOptions) -> Result<Receiver<Position>> {
+pub(super) fn watch(source: &Options) -> Result<Receiver<Position>> {
     let (source, (sender, positions)) = (source.clone(), sync_channel(16));
     std::thread::Builder::new().spawn(move || {
         let mut wire = None;

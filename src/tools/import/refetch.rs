@@ -8,7 +8,7 @@ use super::loader::Loader;
 use super::skipped::{Name, name_key};
 use super::target::dumped;
 use super::wire::{Wire, field, items, open_source, text};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::reply::Reply;
 use crate::dump::rdb::{Key, Record};
 use crate::resp::Args;
@@ -28,7 +28,7 @@ struct Fetched {
 }
 
 pub(super) struct Refetch {
-    source: ClientOptions,
+    source: Options,
     /// Each stale key, with an offset up to which the target had all of its writes.
     stale: BTreeMap<Name, u64>,
     /// Where the next batch begins, so that keys which are stale again and again do not starve the others.
@@ -44,7 +44,7 @@ pub(super) struct Refetch {
 }
 
 impl Refetch {
-    pub(super) fn new(source: &ClientOptions, offset: u64) -> Self {
+    pub(super) fn new(source: &Options, offset: u64) -> Self {
         Refetch {
             source: source.clone(),
             stale: BTreeMap::new(),

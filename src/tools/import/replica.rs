@@ -3,7 +3,7 @@
 
 use super::spool::Spool;
 use super::wire::{connect, no_password, patience};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::outcome::remark;
 use crate::client::socket::{START_HINT, reason};
 use crate::net::StdStream;
@@ -35,7 +35,7 @@ pub(super) struct Feed {
 }
 
 /// Asks for a snapshot, and returns when it begins to arrive.
-pub(super) fn start(source: &ClientOptions, follows: bool) -> Result<Arc<Feed>> {
+pub(super) fn start(source: &Options, follows: bool) -> Result<Arc<Feed>> {
     let (mut link, addr) = (Link::open(source)?, &source.addr);
     if !follows {
         link.ask("REPLCONF rdb-only 1")?;
@@ -69,11 +69,11 @@ pub(super) fn start(source: &ClientOptions, follows: bool) -> Result<Arc<Feed>> 
 
 struct Link {
     socket: BufReader<StdStream>,
-    source: ClientOptions,
+    source: Options,
 }
 
 impl Link {
-    fn open(source: &ClientOptions) -> Result<Self> {
+    fn open(source: &Options) -> Result<Self> {
         let socket = BufReader::with_capacity(256 << 10, connect(source)?);
         let mut link = Link { socket, source: source.clone() };
         // Each may be refused. Without a version, Valkey sends no hash whose fields have TTLs.

@@ -10,7 +10,7 @@ use super::scratch::Scratch;
 use super::wire::{items, text};
 use super::{Rules, conclude, indexes};
 use crate::acl;
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::human::thousands;
 use crate::client::outcome::{exit_code, remark};
 use crate::client::progress::Progress;
@@ -36,7 +36,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 pub(crate) struct Request {
     pub(crate) paths: Vec<PathBuf>,
     /// `None` only checks the source.
-    pub(crate) target: Option<ClientOptions>,
+    pub(crate) target: Option<Options>,
     pub(crate) merges: bool,
     /// Leaves the users, settings and indexes of the target as they are.
     pub(crate) keys_only: bool,
@@ -243,12 +243,7 @@ fn describe(name: &str, header: &Header, summary: &Summary, libraries: &[String]
 }
 
 /// Returns whether the backup is whole.
-fn load(
-    mut input: Input,
-    loader: &mut Loader,
-    request: &Request,
-    login: &ClientOptions,
-) -> Result<bool> {
+fn load(mut input: Input, loader: &mut Loader, request: &Request, login: &Options) -> Result<bool> {
     let name = input.name.clone();
     let cannot_read = || format!("cannot restore {name}");
     let (reader, mut header) = BackupReader::open(&mut input.reader).with_context(cannot_read)?;
@@ -357,11 +352,7 @@ fn load_keys(
 
 /// Returns how these users would keep the own one from changing them again, or let anybody in. `is_open`: the target
 /// does that already.
-fn lockout(
-    users: &str,
-    (own, login): (&str, &ClientOptions),
-    is_open: bool,
-) -> Result<Option<String>> {
+fn lockout(users: &str, (own, login): (&str, &Options), is_open: bool) -> Result<Option<String>> {
     let server = Scratch::default().server;
     server
         .install_users(users)

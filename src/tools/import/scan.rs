@@ -4,7 +4,7 @@ use super::loader::Loader;
 use super::skipped::name_key;
 use super::target::{dumped, own_dump};
 use super::wire::{Wire, databases, items, no_password, open_source, text};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::outcome::remark;
 use crate::client::reply::Reply;
 use crate::command::NO_STREAM_FORMAT;
@@ -17,7 +17,7 @@ use anyhow::{Result, anyhow, bail};
 /// The source may have to buffer the payloads of so many keys.
 const COUNT: usize = 200;
 
-pub(super) fn copy(source: &ClientOptions, loader: &mut Loader) -> Result<()> {
+pub(super) fn copy(source: &Options, loader: &mut Loader) -> Result<()> {
     let mut wire = open_source(source)?;
     let reply = wire.ask("INFO")?;
     let info = text(&reply);

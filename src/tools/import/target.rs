@@ -7,12 +7,12 @@ use super::propagated::is_harmless;
 use super::skipped::{Name, Skipped, name_key};
 use super::wire::{Wire, databases, field, items, patience, text};
 use super::writes::{Body, PIECE_BYTES, Write, sort_out};
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::human::thousands;
 use crate::client::outcome::remark;
 use crate::client::progress::Progress;
 use crate::client::reply::{Reply, with_advice};
-use crate::cluster::{Description, Status};
+use crate::cluster::{Overview, Status};
 use crate::dump::{Limits, Refusal, decode_or_explain};
 use crate::resp::{ArgsBuf, ErrorCode};
 use crate::store::DATABASES;
@@ -37,8 +37,7 @@ fn await_nodes(wire: &mut Wire) -> Result<Option<Status>> {
     let (began, mut is_told) = (Instant::now(), false);
     loop {
         // A fixed list has no status.
-        let overview =
-            serde_json::from_str::<Description>(&text(&wire.ask("LARDER CLUSTER")?)).ok();
+        let overview = serde_json::from_str::<Overview>(&text(&wire.ask("LARDER CLUSTER")?)).ok();
         let Some(status) = overview.and_then(|overview| overview.status) else { return Ok(None) };
         if status.joining == 0
             && status.members.iter().all(|node| node.slots > 0 || node.share.unwrap_or(0) == 0)
@@ -101,7 +100,7 @@ pub(super) struct Target {
 
 impl Target {
     /// Connects, and checks that the server can be filled. Changes nothing.
-    pub(super) fn connect(options: &ClientOptions, rules: Rules) -> Result<Self> {
+    pub(super) fn connect(options: &Options, rules: Rules) -> Result<Self> {
         let (mut wire, addr) = (Wire::open(options)?, &options.addr);
         let info = ask_info(&mut wire, "server larder")?;
         let Some(role) = field(&info, "larder_role") else {

@@ -1,6 +1,6 @@
 //! A pipelined connection. It never reconnects: a write whose outcome is unknown cannot be repeated.
 
-use crate::client::ClientOptions;
+use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::client::reply::{Received, Reply};
 use crate::client::socket::{START_HINT, reason};
@@ -14,17 +14,17 @@ use std::time::Duration;
 /// How long a server may be silent, unless `--timeout-ms` is longer. It is `repl-timeout` of Redis.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(super) fn patience(options: &ClientOptions) -> Duration {
+pub(super) fn patience(options: &Options) -> Duration {
     options.timeout.max(PATIENCE)
 }
 
 /// Connects and logs in.
-pub(super) fn connect(options: &ClientOptions) -> Result<StdStream> {
+pub(super) fn connect(options: &Options) -> Result<StdStream> {
     Ok(Connection::open(options)?.into_socket()?.blocking(patience(options))?)
 }
 
 /// Connects to a source for the first time. The usual advice, to start Larder, would not help.
-pub(super) fn open_source(source: &ClientOptions) -> Result<Wire> {
+pub(super) fn open_source(source: &Options) -> Result<Wire> {
     Wire::open(source).map_err(|error| {
         anyhow!("the source: {}", format!("{error:#}").trim_end_matches(START_HINT))
     })
@@ -44,7 +44,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    pub(super) fn open(options: &ClientOptions) -> Result<Self> {
+    pub(super) fn open(options: &Options) -> Result<Self> {
         Ok(Wire {
             addr: options.addr.clone(),
             socket: connect(options)?,

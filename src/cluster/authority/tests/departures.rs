@@ -109,7 +109,7 @@ fn the_table_names_a_node_as_lost_unless_it_has_left_in_good_order() {
             tester.write(now);
         }
         assert_eq!(tester.table().number(id(node)), None);
-        let table = ClusterTable::default().updated(&tester.table().update_since(0)).unwrap();
+        let table = Table::default().updated(&tester.table().update_since(0)).unwrap();
         table.losses.iter().map(|loss| loss.id).collect::<Vec<_>>()
     };
     assert_eq!(losses(Tester::with_two(), 2, BEGIN + 2000), []);

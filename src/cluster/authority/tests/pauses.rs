@@ -161,7 +161,7 @@ fn a_table_that_cannot_be_written_is_tried_again_with_longer_pauses() {
 
 #[test]
 fn the_first_table_waits_for_all_that_are_expected() {
-    let mut tester = Tester::new(ClusterTable::default());
+    let mut tester = Tester::new(Table::default());
     tester.authority.expect(3);
     tester.pass(BEGIN..BEGIN + 10_000, 1..3);
     assert_eq!(tester.members(), 0);

@@ -13,14 +13,14 @@ const STANDBY: Node = (2, 2, true);
 struct Scene(Tester, u64);
 
 impl Scene {
-    fn of(table: ClusterTable) -> Self {
+    fn of(table: Table) -> Self {
         let mut tester = Tester::new(table);
         tester.authority.set_level(1);
         Scene(tester, 0)
     }
 
     fn paired() -> Self {
-        let mut scene = Scene::of(ClusterTable::default());
+        let mut scene = Scene::of(Table::default());
         assert_eq!(scene.run(4000, &[OWNER, STANDBY]), [(1, Some(2))]);
         scene
     }
@@ -48,7 +48,7 @@ impl Scene {
 
 #[test]
 fn a_standby_waits_for_the_feature_level_and_for_its_port() {
-    let mut scene = Scene(Tester::new(ClusterTable::default()), 0);
+    let mut scene = Scene(Tester::new(Table::default()), 0);
     assert_eq!(scene.run(4000, &[OWNER, STANDBY]), [(1, None)]);
     assert!(!serde_json::to_string(scene.0.table()).unwrap().contains("standbys"));
     scene.0.authority.set_level(1);
@@ -104,7 +104,7 @@ fn a_new_leader_promotes_when_the_last_leases_have_ended() {
 
 #[test]
 fn a_new_leader_lets_requests_wait_for_a_standby_that_has_not_reported_yet() {
-    let mut scene = Scene::of(ClusterTable::default());
+    let mut scene = Scene::of(Table::default());
     scene.0.authority.set_level(3);
     assert_eq!(scene.run(4000, &[OWNER, STANDBY]), [(1, Some(2))]);
     let Scene(mut tester, now) = scene;

@@ -5,13 +5,13 @@ use super::*;
 use crate::cluster::protocol::message::{Copied, Move};
 
 /// A table of members 1 and 2, each with half of the slots.
-fn table() -> ClusterTable {
+fn table() -> Table {
     Tester::with_two().table().clone()
 }
 
 /// A leader that is elected at 10 s, and received these heartbeats half a second before.
-fn elected(table: ClusterTable, heard: &[(u8, Epoch)]) -> Tester {
-    let mut tester = Tester::new(ClusterTable::default());
+fn elected(table: Table, heard: &[(u8, Epoch)]) -> Tester {
+    let mut tester = Tester::new(Table::default());
     let heartbeat =
         |&(node, epoch): &(u8, Epoch)| (Heartbeat { epoch, ..tester.heartbeat(node, 9500) }, 9500);
     let heard: Vec<(Heartbeat, u64)> = heard.iter().map(heartbeat).collect();
@@ -57,7 +57,7 @@ fn slots_move_when_older_leases_have_ended() {
 #[test]
 fn slots_between_two_owners_wait_for_all_members() {
     let before = table();
-    let mut table = ClusterTable { epoch: before.epoch + 1, ..before.clone() };
+    let mut table = Table { epoch: before.epoch + 1, ..before.clone() };
     table.set_owner(0..100, None);
     let epoch = table.epoch;
     let mut tester = elected(table, &[(1, epoch), (2, before.epoch)]);
@@ -99,7 +99,7 @@ fn slots_go_where_their_keys_are() {
     // Nobody owns the first slots, and node 1 has copied the next ones.
     table.take(0..100, number);
     let epoch = table.epoch;
-    let mut tester = Tester::new(ClusterTable::default());
+    let mut tester = Tester::new(Table::default());
     let copied = |slots: Range<u16>| {
         let slots = vec![Move { slots, to: id(3) }];
         Some(Box::new(Copied { slots, steps: 1, ..Copied::default() }))
@@ -131,7 +131,7 @@ fn the_last_heartbeat_of_a_former_owner_does_not_redirect_slots() {
     table.take(0..100, table.number(id(4)));
     let slots = vec![Move { slots: 0..100, to: id(3) }];
     let copied = Some(Box::new(Copied { slots, ..Copied::default() }));
-    let heard = Heartbeat { copied, ..Tester::new(ClusterTable::default()).heartbeat(9, 0) };
+    let heard = Heartbeat { copied, ..Tester::new(Table::default()).heartbeat(9, 0) };
     let authority =
         Authority::succeed(FileAuthority::with_table(table, 0), STEP_SLOTS, 10_000, [(heard, 0)]);
     assert_eq!(authority.moves.next_owner(0), Some(id(4)));

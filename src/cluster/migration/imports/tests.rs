@@ -123,7 +123,7 @@ fn what_is_taken_is_not_open() {
 
 #[test]
 fn gives_up_what_leads_to_nothing() {
-    let mut table = ClusterTable { epoch: 7, ..ClusterTable::default() };
+    let mut table = Table { epoch: 7, ..Table::default() };
     for number in 0..2 {
         let id = NodeId([number; 20]);
         table.admit(Member { id, address: "h:1".to_owned(), capacity: 1 });

@@ -2,7 +2,7 @@
 
 use super::losses::Uncopied;
 use super::{Copier, Destination, Running, moves};
-use crate::cluster::{ClusterTable, HEARTBEAT_MS, LEASE_MS, SlotSet, Transfers};
+use crate::cluster::{HEARTBEAT_MS, LEASE_MS, SlotSet, Table, Transfers};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The time that the authority has to find another node for refused slots. If it is down, the lease ends before.
@@ -47,12 +47,7 @@ impl Copier {
     }
 
     /// Returns when the drain last made progress. The handovers of the `suspended` slots make none.
-    pub(crate) fn progress_ms(
-        &mut self,
-        now_ms: u64,
-        table: &ClusterTable,
-        suspended: &SlotSet,
-    ) -> u64 {
+    pub(crate) fn progress_ms(&mut self, now_ms: u64, table: &Table, suspended: &SlotSet) -> u64 {
         self.note_steps(now_ms);
         // The authority takes no slots while those of another node are between two owners.
         let has_next = |next: u16| table.members.contains_key(&next);

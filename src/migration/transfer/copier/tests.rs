@@ -22,7 +22,7 @@ fn copier() -> Copier {
 
 #[test]
 fn force_is_for_what_is_to_move_now() {
-    let (mut copier, mut table) = (copier(), ClusterTable::default());
+    let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     copier.retry(0, true);
     copier.advance(FORCE_MS - 1);
@@ -39,7 +39,7 @@ fn force_is_for_what_is_to_move_now() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn force_ends_when_other_slots_are_to_move() {
-    let (mut copier, mut table) = (copier(), ClusterTable::default());
+    let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: next_owner().await.1, capacity: 1 });
     copier.retry(0, true);
     for (now_ms, slots, is_forced) in
@@ -53,7 +53,7 @@ async fn force_ends_when_other_slots_are_to_move() {
 
 #[test]
 fn a_leaving_node_asks_for_another_next_owner_instead_of_giving_up() {
-    let (mut copier, mut table) = (copier(), ClusterTable::default());
+    let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     copier.set_moves(&[Move { slots: 0..9, to: OTHER }], &table);
     copier.leave(0);
@@ -93,7 +93,7 @@ fn run(copier: &mut Copier) -> (mpsc::Receiver<Taken>, watch::Sender<Progress>) 
 
 #[tokio::test(flavor = "current_thread")]
 async fn nothing_is_tried_again_if_another_transfer_has_all_slots() {
-    let (mut copier, mut table) = (copier(), ClusterTable::default());
+    let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     let _running = run(&mut copier);
     copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
@@ -123,14 +123,14 @@ async fn the_last_changes_are_waited_for_while_they_are_under_way() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_handover_does_not_wait_for_a_node_that_is_no_member_any_more() {
-    let (mut copier, mut table) = (copier(), ClusterTable::default());
+    let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
     let (_asked, handovers) = run(&mut copier);
     handovers.send_modify(|progress| progress.is_complete = true);
     copier.give_up_lost(&table);
     assert!(copier.hand_over(&vec![(0..9, 7)], 0));
-    copier.give_up_lost(&ClusterTable::default());
+    copier.give_up_lost(&Table::default());
     assert!(!copier.hand_over(&vec![(0..9, 7)], 1));
     assert!(!copier.hand_over(&vec![(9..20, 8)], 2), "no other transfer is started");
 }
@@ -164,7 +164,7 @@ async fn connection(port: &TcpListener) -> TcpStream {
 
 #[tokio::test(flavor = "current_thread")]
 async fn keys_are_copied_again_if_their_transfer_has_failed_when_a_table_takes_the_slots() {
-    let (mut copier, mut table) = (copier(), ClusterTable::default());
+    let (mut copier, mut table) = (copier(), Table::default());
     let (port, address) = next_owner().await;
     table.admit(Member { id: OTHER, address, capacity: 1 });
     copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
@@ -209,7 +209,7 @@ async fn keys_are_not_lost_if_the_next_owner_is_unreachable_for_a_moment() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_copy_and_its_handover_may_take_minutes_while_they_make_steps() {
-    let (mut copier, mut table) = (copier(), ClusterTable::default());
+    let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
     copier.leave(0);
