@@ -4,7 +4,7 @@
 //! `cargo bench --bench micro -- [maximum number of items]`; the default is ten million. Keys have 16 bytes and values
 //! 32. Keys are accessed in random order, so that the processor's caches help as little as in real use.
 
-use larder::store::{Access, Expiry, Keyspace, LockSet, Policy, Store};
+use larder::store::{Expiry, Keyspace, LockSet, Policy, Store};
 use std::hint::black_box;
 use std::io::{self, Write};
 use std::time::Instant;
@@ -78,7 +78,7 @@ fn main() -> io::Result<()> {
             "peek",
             measure(ROUND, |_| {
                 let key = key(random.u64(..any));
-                black_box(keyspace(&store, &key, NOW).view(&key, Access::Peek).is_some());
+                black_box(keyspace(&store, &key, NOW).contains(&key));
             }),
         )?;
         row(

@@ -16,7 +16,7 @@ pub(crate) mod reply;
 pub(crate) mod socket;
 pub(crate) mod standbys;
 mod state;
-pub mod stats;
+pub(crate) mod stats;
 pub(crate) mod table;
 
 use std::io::{self, BufRead, IsTerminal, Write};
@@ -31,20 +31,6 @@ use format::Style;
 pub(crate) use outcome::exit_code;
 
 pub(crate) use options::{DEFAULT_ADDR, Options};
-
-/// Separates the address from the command. ADDR is optional; if it is missing, clap stores the first word of the
-/// command there (`larder client get k`). `given` is whether that argument was present.
-pub fn split_target(
-    addr: String,
-    given: bool,
-    mut command: Vec<Vec<u8>>,
-) -> (String, Vec<Vec<u8>>) {
-    if given && is_command(&addr) {
-        command.insert(0, addr.into_bytes());
-        return (DEFAULT_ADDR.to_owned(), command);
-    }
-    (addr, command)
-}
 
 /// Returns whether a word is the name of a command, of Larder or of the client itself.
 pub(crate) fn is_command(word: &str) -> bool {
@@ -103,23 +89,4 @@ fn script(options: &Options) -> Result<bool> {
         all_good &= execute(&mut connection, &args, Style::Raw, &mut out)?;
     }
     Ok(all_good)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_address_may_be_left_out() {
-        let split = |addr: &str, given, command: &[&str]| {
-            let command = command.iter().map(|word| word.as_bytes().to_vec()).collect();
-            let (addr, command) = split_target(addr.to_owned(), given, command);
-            format!("{addr} {}", command.join(&b' ').escape_ascii())
-        };
-        assert_eq!(split("h:1", true, &["get", "k"]), "h:1 get k");
-        assert_eq!(split("h:1", false, &[]), "h:1 ");
-        assert_eq!(split("GET", true, &["k"]), "127.0.0.1:6379 GET k");
-        assert_eq!(split("stats", true, &[]), "127.0.0.1:6379 stats");
-        assert_eq!(split("localhost", true, &["get", "k"]), "localhost get k");
-    }
 }

@@ -181,56 +181,52 @@ pub(crate) mod stop;
 mod table;
 mod voters;
 
-pub use crate::slot::{SLOTS, SlotSet, slot_of};
-pub use authority::{
-    Action as AuthorityAction, Authority, Conflict, Decider, Decision, FileAuthority,
-    GroupAuthority, Peer, TableAuthority,
+pub(crate) use crate::slot::{SLOTS, SlotSet, slot_of};
+pub(crate) use authority::{
+    Action as AuthorityAction, Authority, Decider, FileAuthority, GroupAuthority, Peer,
+    TableAuthority,
 };
-#[cfg(test)]
-use follower::Retry;
-pub use follower::{Follower, Route};
+pub(crate) use follower::{Follower, Route};
 pub(crate) use handle::Errand;
-pub use handle::{ClusterHandle, Contact, INTERNAL_USER, Order};
-pub use lease::clock::now_ms;
+pub(crate) use handle::{ClusterHandle, Contact, INTERNAL_USER, Order};
+pub(crate) use lease::clock::now_ms;
 #[cfg(test)]
 pub(crate) use lease::clock::simulate_ms;
 pub(crate) use lease::clock::{set_skips_pauses, skips_pauses};
-pub use lease::fence::{Fence, Refusal};
-pub use lease::fences::{Entered, Fences};
-pub use lease::{Action as NodeAction, Identity, Lease, capacity};
-pub use migration::copies::StringCopy;
-pub use migration::imports::{Imports, Incomplete, Outdated};
+pub(crate) use lease::fence::{Fence, Refusal};
+pub(crate) use lease::fences::{Entered, Fences};
+pub(crate) use lease::{Action as NodeAction, Identity, Lease, capacity};
+pub(crate) use migration::copies::StringCopy;
+pub(crate) use migration::imports::{Imports, Incomplete};
 pub(crate) use migration::transfers::{LostKeys, Transfers};
 pub(crate) use parked::Claim;
-pub use ports::{Port, Ports};
-pub use protocol::message::{Copied, Grant, Heartbeat, Move, Role};
-pub use protocol::proof::{Asked, Challenge, Expected, Secret};
-pub use protocol::versions::{
-    Incompatible, LINK_PROTOCOL, MEMBER_PROTOCOL, NegotiatedVersions, Versions,
-};
-#[cfg(test)]
-pub(crate) use rules::take_out;
-pub use rules::{
-    DEBOUNCE_MAX_MS, DEBOUNCE_MS, FORGET_MS, GroupRule, HEARTBEAT_GAP_MS, HEARTBEAT_MS,
-    IDLE_TICK_MS, LEASE_MS, MARGIN_MS, PEERS_MAX, SILENT_MS, STALL_MS, STEP_MS, STEP_SLOTS,
-    TICK_MS, holds,
+pub(crate) use ports::{Port, Ports};
+pub(crate) use protocol::message::{Copied, Grant, Heartbeat, Move, Role};
+pub(crate) use protocol::proof::Challenge;
+pub use protocol::proof::{Asked, Secret};
+pub(crate) use protocol::versions::{Incompatible, MEMBER_PROTOCOL, NegotiatedVersions, Versions};
+pub(crate) use rules::{
+    DEBOUNCE_MAX_MS, FORGET_MS, GroupRule, HEARTBEAT_MS, IDLE_TICK_MS, LEASE_MS, MARGIN_MS,
+    PEERS_MAX, SILENT_MS, STALL_MS, STEP_SLOTS, TICK_MS, holds,
 };
 pub(crate) use rules::{ELECTION_MAX_MS, TAKEOVER_MAX_MS};
-pub use slots::{NODES_MAX, Owner, SlotTable};
-pub use status::leavers::Leavers;
-pub use status::roster::Roster;
+#[cfg(test)]
+pub(crate) use rules::{HEARTBEAT_GAP_MS, take_out};
+pub(crate) use slots::{NODES_MAX, Owner, SlotTable};
+pub(crate) use status::roster::Roster;
 pub(crate) use status::service::JoinFailure;
-pub use status::service::{Change, Monitor, Service, Situation, Unreachable};
+pub(crate) use status::service::{Change, Monitor, Situation};
 pub(crate) use status::warnings::{HeldStop, Profile, Warning};
 pub(crate) use status::{MERGE_ADVICE, Machine, Overview, View};
-pub use status::{MemberState, MemberStatus, Status};
+pub(crate) use status::{MemberState, MemberStatus, Status};
 pub(crate) use table::Table;
-pub(crate) use table::annex::Annex;
 pub(crate) use table::placement::quotas;
 pub(crate) use table::runs::SlotRuns;
-pub use table::{ClusterId, Epoch, Loss, Member, NodeId, Slot, Update};
-pub use voters::{
+pub(crate) use table::{ClusterId, Epoch, Loss, Member, NodeId, Update};
+pub(crate) use voters::{
     Candidate, Change as VotersChange, GroupStatus, Mark, ORDER_MS, PendingOrders, RaftMember,
-    VOTERS, VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus, next_change,
+    VOTERS, VOTERS_MAX, Voter, VoterId, VoterOrder, VoterStatus,
 };
-pub(crate) use voters::{keep_votes, next_change_with, outage};
+pub(crate) use voters::{keep_votes, next_change, outage};
+#[cfg(test)]
+use {follower::Retry, table::Slot};

@@ -11,36 +11,36 @@
 //! Two more kinds of data are stored in other types: a [`hyperloglog`] in a string, and geographic positions in a
 //! sorted set, as a [`geohash`].
 
-pub mod buckets;
+pub(crate) mod buckets;
 mod data;
-pub mod double;
-pub mod geohash;
-pub mod hash;
-pub mod hyperloglog;
-pub mod list;
-pub mod pack;
+pub(crate) mod double;
+pub(crate) mod geohash;
+pub(crate) mod hash;
+pub(crate) mod hyperloglog;
+pub(crate) mod list;
+pub(crate) mod pack;
 pub(crate) mod prefetch;
 mod relocate;
 #[cfg(test)]
 pub(crate) mod samples;
-pub mod set;
+pub(crate) mod set;
 mod shared;
-pub mod stream;
-pub mod tree;
-pub mod zset;
+pub(crate) mod stream;
+pub(crate) mod tree;
+pub(crate) mod zset;
 
-pub use data::{Collection, Data, Due, Object};
-pub use hash::{Hash, HashRef};
-pub use list::{End, List, ListRef};
+pub(crate) use data::{Collection, Data, Due, Object};
+pub(crate) use hash::{Hash, HashRef};
+pub(crate) use list::{End, List, ListRef};
 pub(crate) use relocate::{Cursor, Relocate};
-pub use set::{Set, SetRef};
-pub use stream::Stream;
-pub use zset::{Zset, ZsetRef};
+pub(crate) use set::{Set, SetRef};
+pub(crate) use stream::Stream;
+pub(crate) use zset::{Zset, ZsetRef};
 
 /// The type of a value. The number is kept with packed values.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// A byte string.
     String = 0,
     /// A list.
@@ -57,7 +57,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the type with this number.
-    pub fn of_number(number: u8) -> Self {
+    pub(crate) fn of_number(number: u8) -> Self {
         match number {
             1 => Kind::List,
             2 => Kind::Set,
@@ -69,7 +69,7 @@ impl Kind {
     }
 
     /// Returns the name that the TYPE command replies.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::String => "string",
             Kind::List => "list",

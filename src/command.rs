@@ -42,7 +42,8 @@ mod users;
 mod walk;
 
 pub(crate) use crate::glob::{Pattern as GlobPattern, matches as glob_matches};
-pub use crate::spec::{Apart, Group, KeyRange, Keys, Lock, Merge, Route, Touch, flag};
+pub(crate) use crate::spec::{Apart, Lock, Merge};
+pub use crate::spec::{Group, KeyRange, Route, flag};
 pub(crate) use admin::config::{
     adopt_setting, changes as config_changes, check_room, is_own as is_own_parameter,
     protects_keys, reconfigure, reconfigure_process,
@@ -62,9 +63,10 @@ pub(crate) use dump::NO_STREAM_FORMAT;
 pub(crate) use executor::Actor;
 pub(crate) use export::{Export, Exported, Framing};
 pub(crate) use hotkeys::COUNT_FIELD as HOTKEYS_COUNT_FIELD;
-pub use index::Found;
+pub(crate) use index::Found;
 pub(crate) use keys::copy_options;
-pub use lookup::{LastCommand, all, entries, lookup};
+pub use lookup::entries;
+pub(crate) use lookup::{LastCommand, all, lookup};
 pub(crate) use lookup::{find, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use parcel::parcel_of;
@@ -73,10 +75,8 @@ pub(crate) use purge::PurgeOptions;
 pub(crate) use replay::Replay;
 pub(crate) use replicas::{Copies, NO_LOG, ReplicaWait, has_standby_log, is_logging};
 pub(crate) use room::{adds_elements, bound_of, freed_bytes, make_room, stored_bytes};
-pub use row::{
-    Burst, Combine, Command, Context, Follow, Growth, Handler, PredictedSession, Run, Runs, Start,
-    Wait, Waits, Walk,
-};
+pub use row::Command;
+pub(crate) use row::{Burst, Combine, Context, PredictedSession, Runs, Start, Waits, Walk};
 pub(crate) use scratch::Scratch;
 pub(crate) use scripting::scripts::{
     check_debugging, knows_script, learn_script, may_write, script_keys, script_named, with_node,

@@ -21,14 +21,15 @@ pub(crate) use address::{
 };
 pub(crate) use choices::{Atomicity, DebugAccess, NewChannels, NodeAuth, Recovery, SyncPolicy};
 pub(crate) use misuse::Misuse;
-pub use param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
-pub use params::{DEBUG_LOCAL, DEBUG_YES, PARAMS};
-pub(crate) use params::{ROWS, SETTINGS, Setting};
+pub use param::{Access, Effect, Kind, Param, Scope};
+pub(crate) use param::{BULK_BYTES_MAX, REQUEST_BYTES_MAX};
+pub use params::PARAMS;
+pub(crate) use params::{ROWS, Setting};
 pub(crate) use precedence::{Given, Precedence, Refused};
 pub(crate) use row::{Row, Trait};
-pub use secret::read_secret;
+pub(crate) use secret::read_secret;
 pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
-pub use value::{OutputLimit, format_size, parse_size};
+pub(crate) use value::{OutputLimit, format_size, parse_size};
 
 use value::Value;
 
@@ -86,7 +87,7 @@ impl ExemptUse {
 const MAXMEMORY_MOST: u64 = 1 << 50;
 
 /// The current values on one server. Numbers are read without a lock, because the hot path needs them, too.
-pub struct Config {
+pub(crate) struct Config {
     numbers: Vec<AtomicU64>,
     texts: Vec<Mutex<String>>,
     /// The SHA-256 digests of `requirepass` and of its form with a byte order mark, which are the same unless its file
@@ -144,7 +145,7 @@ impl Config {
     }
 
     /// Applies the parameters of a store.
-    pub fn apply_to(&self, store: &Store) {
+    pub(crate) fn apply_to(&self, store: &Store) {
         let budget = &store.budget;
         let policy = self.choice_of::<Policy>(Setting::MaxmemoryPolicy);
         let before = (budget.limit(), budget.policy());
@@ -212,13 +213,13 @@ impl Config {
     }
 
     /// Returns the limits for unsent output: those of normal clients, and those of subscribers.
-    pub fn output_limits(&self) -> [OutputLimit; 2] {
+    pub(crate) fn output_limits(&self) -> [OutputLimit; 2] {
         let text = lock(&self.texts[Setting::ClientOutputBufferLimit as usize]);
         ["normal", "pubsub"].map(|class| value::class_limit(&text, class))
     }
 
     /// Returns the memory limit for all clients together, in bytes; 0 means no limit.
-    pub fn clients_limit(&self) -> u64 {
+    pub(crate) fn clients_limit(&self) -> u64 {
         let limit = match self.number_of(Setting::MaxmemoryClients) as i64 {
             0 => return 0,
             bytes @ 1.. => bytes as u64,
@@ -237,7 +238,7 @@ impl Config {
     }
 
     /// Sets the memory to which percentages refer if there is no `maxmemory`.
-    pub fn set_usable_memory(&self, bytes: u64) {
+    pub(crate) fn set_usable_memory(&self, bytes: u64) {
         self.usable_memory.store(bytes, Relaxed);
     }
 
@@ -247,7 +248,7 @@ impl Config {
     }
 
     /// Sets a parameter from text. Errors have the wording of Redis.
-    pub fn set(&self, param: &Param, text: &str) -> Result<(), String> {
+    pub(crate) fn set(&self, param: &Param, text: &str) -> Result<(), String> {
         match &param.kind {
             Kind::Secret => {
                 *lock(&self.password) = (!text.is_empty()).then(|| [digest(text.as_bytes()); 2]);
@@ -265,7 +266,7 @@ impl Config {
     }
 
     /// Sets the number of clients that the system allows. Lowers `maxclients` if necessary. Returns whether it did.
-    pub fn set_clients_max(&self, most: u64) -> bool {
+    pub(crate) fn set_clients_max(&self, most: u64) -> bool {
         self.clients_max.store(most, Relaxed);
         let is_lowered = self.number_of(Setting::Maxclients) > most;
         if is_lowered {
@@ -275,7 +276,7 @@ impl Config {
     }
 
     /// Checks whether a client may set the parameter to `text`.
-    pub fn check(&self, param: &Param, text: &str) -> Result<(), String> {
+    pub(crate) fn check(&self, param: &Param, text: &str) -> Result<(), String> {
         let is_in_force = match &param.kind {
             Kind::Secret => return Ok(()),
             Kind::OutputLimits => return value::output_limits("", text).map(drop),
@@ -299,7 +300,7 @@ impl Config {
     }
 
     /// Returns the value for CONFIG GET. A password is never shown.
-    pub fn get(&self, param: &Param) -> String {
+    pub(crate) fn get(&self, param: &Param) -> String {
         let number = self.numbers[param.index].load(Relaxed);
         match &param.kind {
             Kind::Text | Kind::Form(_) | Kind::Separator | Kind::OutputLimits => {
@@ -347,17 +348,17 @@ impl Config {
     }
 
     /// Returns whether `requirepass` is set.
-    pub fn has_password(&self) -> bool {
+    pub(crate) fn has_password(&self) -> bool {
         lock(&self.password).is_some()
     }
 
     /// Returns the SHA-256 digest of the password, if one is required.
-    pub fn password_digest(&self) -> Option<[u8; 32]> {
+    pub(crate) fn password_digest(&self) -> Option<[u8; 32]> {
         lock(&self.password).map(|[plain, _]| plain)
     }
 
     /// Checks a password in constant time. Returns `None` if no password is required.
-    pub fn password_matches(&self, password: &[u8]) -> Option<bool> {
+    pub(crate) fn password_matches(&self, password: &[u8]) -> Option<bool> {
         let ([plain, marked], given) = ((*lock(&self.password))?, digest(password));
         Some((given.ct_eq(&plain) | given.ct_eq(&marked)).into())
     }
@@ -388,7 +389,7 @@ pub fn find(name: &[u8]) -> Option<&'static Param> {
 }
 
 /// Does the same, and also returns the name as it is spelled in the table.
-pub fn find_named(name: &[u8]) -> Option<(&'static Param, &'static str)> {
+pub(crate) fn find_named(name: &[u8]) -> Option<(&'static Param, &'static str)> {
     static INDEX: LazyLock<HashMap<&str, &Param>> = LazyLock::new(|| {
         let names = |param: &'static Param| param.names().map(move |name| (name, param));
         PARAMS.iter().flat_map(names).collect()

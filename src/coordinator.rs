@@ -31,9 +31,9 @@ mod router;
 mod tests;
 mod transaction;
 
-pub use backend::control::Controls;
+pub(crate) use backend::control::Controls;
 pub(crate) use backend::handshake::{Member, connect_member};
-pub use backend::settings::{NodePassword, PasswordFile, Settings};
+pub(crate) use backend::settings::{NodePassword, PasswordFile, Settings};
 pub(crate) use commands::blocking::Resumed;
 pub(crate) use router::placement::Place;
 
@@ -46,13 +46,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The service of a coordinator. Each worker has its own links to every node.
-pub struct Coordinator {
+pub(crate) struct Coordinator {
     router: Rc<Router>,
 }
 
 impl Coordinator {
     /// Creates a coordinator for a fixed list of nodes. Must be called on its worker, whose runtime runs the links.
-    pub fn new(
+    pub(crate) fn new(
         table: Arc<SlotTable>,
         settings: &Arc<Settings>,
         controls: &Arc<Controls>,
@@ -66,7 +66,7 @@ impl Coordinator {
 
     /// Creates a coordinator for the members of a cluster. Requests wait until the membership publishes a slot table.
     /// Must be called on its worker. A node uses it to pass on messages.
-    pub fn of_cluster(
+    pub(crate) fn of_cluster(
         cluster: &Arc<ClusterHandle>,
         controls: &Arc<Controls>,
         server: &Arc<Server>,

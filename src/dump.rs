@@ -24,14 +24,14 @@ mod tests;
 mod values;
 mod write;
 
-pub use limits::Limits;
+pub(crate) use limits::Limits;
 pub(crate) use portions::{
     Assembly, ON_DISK, Portions, append_part, append_shifted, with_shifted_fields,
 };
 #[cfg(any(test, fuzzing))]
 pub use rdb::decode_file;
 pub(crate) use read::Refusal;
-pub use read::Unreadable;
+pub(crate) use read::Unreadable;
 pub(crate) use streams::StreamFormat;
 
 pub(crate) use frozen::Frozen;
@@ -120,7 +120,7 @@ pub(crate) fn decode_or_explain(payload: &[u8], limits: Limits) -> Result<OwnedV
 }
 
 /// Encodes libraries of functions.
-pub fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+pub(crate) fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut out = Vec::new();
     for code in codes {
         out.push(kind::LIBRARY);
@@ -137,7 +137,7 @@ pub fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
 /// # Errors
 ///
 /// The same as for [`decode_or_explain`].
-pub fn decode_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Unreadable> {
+pub(crate) fn decode_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, Unreadable> {
     let (content, _) = content(payload).ok_or(Unreadable::Footer)?;
     let mut reader = Reader { rest: content, room: LIBRARIES_BYTES_MAX };
     let mut codes = Vec::new();

@@ -48,8 +48,7 @@ mod wire;
 pub use disk::DataDir;
 pub(crate) use disk::stored_metadata;
 pub use key::ClusterKey;
-pub use node::LINKS_MS;
-pub use settings::{Kind, Settings};
+pub(crate) use settings::{Kind, Settings};
 
 use crate::cluster::{ClusterHandle, Identity, NodeId, Order, Table};
 use crate::server::Server;
@@ -67,7 +66,7 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc::Receiver;
 
 /// A member that has not started to participate.
-pub struct Member {
+pub(crate) struct Member {
     settings: Settings,
     pair: Keypair,
     incarnation: u64,
@@ -78,7 +77,7 @@ impl Member {
     ///
     /// # Errors
     /// The data directory cannot be used.
-    pub fn new(settings: Settings) -> Result<Self> {
+    pub(crate) fn new(settings: Settings) -> Result<Self> {
         let (pair, incarnation) = match &settings.data {
             Some(data) => (data.identity()?, data.next_incarnation()?),
             None => (Keypair::generate_ed25519(), disk::incarnation_now()),
@@ -87,7 +86,7 @@ impl Member {
     }
 
     /// Returns its identifier.
-    pub fn id(&self) -> NodeId {
+    pub(crate) fn id(&self) -> NodeId {
         wire::node_id(&self.pair.public().to_peer_id())
     }
 
@@ -111,7 +110,7 @@ impl Member {
     ///
     /// # Errors
     /// The member cannot listen there.
-    pub fn start(
+    pub(crate) fn start(
         self,
         server: Arc<Server>,
         handle: Arc<ClusterHandle>,

@@ -50,7 +50,6 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::{SocketAddr, TcpListener};
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
@@ -96,13 +95,12 @@ With a password, the page, /stats.json and the metrics that name prefixes or ind
 const DASHBOARD: &str = include_str!("metrics/dashboard.json");
 
 /// The listener for metrics, opened before the server starts.
-pub struct Metrics {
+pub(crate) struct Metrics {
     listener: TcpListener,
-    /// The wrapper keeps this public type unwind safe.
-    logins: AssertUnwindSafe<Option<Arc<Settings>>>,
+    logins: Option<Arc<Settings>>,
     guard: Guard,
     /// The actual address, also if port 0 was requested.
-    pub addr: SocketAddr,
+    pub(crate) addr: SocketAddr,
 }
 
 impl Metrics {
@@ -111,11 +109,11 @@ impl Metrics {
     /// # Errors
     ///
     /// The address is invalid or in use. The message says what to do.
-    pub fn bind(addr: &str) -> Result<Self> {
+    pub(crate) fn bind(addr: &str) -> Result<Self> {
         let listener = bind_tcp(addr, BACKLOG, "--metrics").context("--metrics")?;
         let guard = Guard::new(addr);
         let addr = listener.local_addr().context("the address of the metrics")?;
-        Ok(Metrics { listener, logins: AssertUnwindSafe(None), guard, addr })
+        Ok(Metrics { listener, logins: None, guard, addr })
     }
 
     /// Guards all routes that show key names like the page, for a port that nobody has asked for.
@@ -126,7 +124,7 @@ impl Metrics {
 
     /// Records how a coordinator logs in to a fixed list of nodes, to warn of those without a password.
     pub(crate) fn with_logins(self, logins: Arc<Settings>) -> Self {
-        Metrics { logins: AssertUnwindSafe(Some(logins)), ..self }
+        Metrics { logins: Some(logins), ..self }
     }
 
     /// Serves the metrics of a server until it stops.
@@ -134,8 +132,8 @@ impl Metrics {
     /// # Errors
     ///
     /// The thread or its runtime cannot be created.
-    pub fn serve(self, running: &mut Running) -> Result<()> {
-        let source = Source::new(running, self.logins.0, self.guard);
+    pub(crate) fn serve(self, running: &mut Running) -> Result<()> {
+        let source = Source::new(running, self.logins, self.guard);
         serve_on_thread(running, accept(self.listener, source))
     }
 }

@@ -40,7 +40,7 @@ const WALKS_MAX: usize = 4;
 type Request<'a> = (Found, &'a Args<'a>, u64);
 
 /// The service of a node. Each worker has one, and all share the store.
-pub struct Node {
+pub(crate) struct Node {
     node: NodeHandle,
     /// The same as `node.store`. Holding it here saves each request a pointer chase.
     store: Arc<Store>,
@@ -60,7 +60,7 @@ pub struct Node {
 
 impl Node {
     /// Creates the service of a worker. Must be called on this worker. `controls` are shared by all of them.
-    pub fn new(
+    pub(crate) fn new(
         store: Arc<Store>,
         controls: &Arc<Controls>,
         server: &Arc<Server>,

@@ -18,7 +18,7 @@ pub(crate) use exempt::Exempt;
 pub(crate) use indexes::IndexReport;
 pub(crate) use interval::Interval;
 pub(crate) use merge::NodeStatistics;
-pub use render::Form;
+pub(crate) use render::Form;
 pub(crate) use standbys::{Pair, Standbys};
 pub(crate) use transactions::{AutomaticRule, AwaitedKey, Candidate, Transactions};
 
@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The sections of a report in order, with descriptions.
-pub const SECTIONS: &[(&str, &str)] = &[
+pub(crate) const SECTIONS: &[(&str, &str)] = &[
     ("server", "who answers"),
     ("cluster", "whether a member of a cluster serves, and if not, why"),
     ("traffic", "connections, commands and bytes"),
@@ -106,56 +106,56 @@ pub(crate) struct Report {
 /// The server that replies.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ReportingServer {
+pub(crate) struct ReportingServer {
     /// `node` or `coordinator`.
-    pub role: String,
+    pub(crate) role: String,
     /// Larder's version.
-    pub version: String,
+    pub(crate) version: String,
     /// The address it listens on.
-    pub addr: String,
+    pub(crate) addr: String,
     /// A random id of this run.
-    pub run_id: String,
+    pub(crate) run_id: String,
     /// Its process id; the servers of one `larder up` share a process.
-    pub process_id: u64,
+    pub(crate) process_id: u64,
     /// Seconds since it started.
-    pub uptime_s: u64,
+    pub(crate) uptime_s: u64,
     /// Worker threads.
-    pub workers: u64,
+    pub(crate) workers: u64,
     /// Resident memory of its process, in bytes.
-    pub resident_bytes: u64,
+    pub(crate) resident_bytes: u64,
     /// CPU time of its process in user mode, in seconds.
-    pub cpu_user_s: f64,
+    pub(crate) cpu_user_s: f64,
     /// CPU time of its process in system mode, in seconds.
-    pub cpu_system_s: f64,
+    pub(crate) cpu_system_s: f64,
 }
 
 /// Whether a member of a cluster serves.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ClusterReport {
+pub(crate) struct ClusterReport {
     /// Whether requests for keys are served.
-    pub serving: bool,
+    pub(crate) serving: bool,
     /// For how many seconds this has been the case.
-    pub for_s: u64,
+    pub(crate) for_s: u64,
     /// The client address of the authority; empty if unknown.
-    pub authority: String,
+    pub(crate) authority: String,
     /// Whether the authority was heard recently.
-    pub authority_heard: bool,
+    pub(crate) authority_heard: bool,
     /// Seconds since the authority was last heard; `None` if it never was.
-    pub authority_silent_s: Option<u64>,
+    pub(crate) authority_silent_s: Option<u64>,
     /// The client addresses of nodes with slots that are up, although this coordinator cannot connect to them.
-    pub unreachable: Vec<String>,
+    pub(crate) unreachable: Vec<String>,
     /// A sentence that describes the problem, if there is one.
-    pub problem: String,
+    pub(crate) problem: String,
     /// The number of slots that have to move to other nodes, if a coordinator reports.
-    pub slots_to_move: u64,
+    pub(crate) slots_to_move: u64,
     /// The percentage copied of their keys; `None` if copying has not begun.
-    pub copied_percent: Option<u8>,
+    pub(crate) copied_percent: Option<u8>,
 }
 
 impl ClusterReport {
     /// Returns whether the member serves, and a coordinator reaches all nodes with slots that are up.
-    pub fn serves_all(&self) -> bool {
+    pub(crate) fn serves_all(&self) -> bool {
         self.serving && self.unreachable.is_empty()
     }
 }
@@ -163,51 +163,51 @@ impl ClusterReport {
 /// Connections, commands, bytes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Traffic {
+pub(crate) struct Traffic {
     /// Connected clients.
-    pub clients: u64,
+    pub(crate) clients: u64,
     /// Maximum number of clients.
-    pub clients_max: u64,
+    pub(crate) clients_max: u64,
     /// Connections accepted.
-    pub connections: u64,
+    pub(crate) connections: u64,
     /// Connections refused because there were too many.
-    pub connections_rejected: u64,
+    pub(crate) connections_rejected: u64,
     /// Commands executed.
-    pub commands: u64,
+    pub(crate) commands: u64,
     /// Recent commands per second.
-    pub commands_per_s: u64,
+    pub(crate) commands_per_s: u64,
     /// Bytes read from clients.
-    pub bytes_in: u64,
+    pub(crate) bytes_in: u64,
     /// Bytes written to clients.
-    pub bytes_out: u64,
+    pub(crate) bytes_out: u64,
 }
 
 /// Keys, memory, hits.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Cache {
+pub(crate) struct Cache {
     /// Keys in all databases.
-    pub keys: u64,
+    pub(crate) keys: u64,
     /// Keys that expire.
-    pub expires: u64,
+    pub(crate) expires: u64,
     /// Memory charged for keys and values, in bytes.
-    pub used_bytes: u64,
+    pub(crate) used_bytes: u64,
     /// The limit, 0 meaning none.
-    pub max_bytes: u64,
+    pub(crate) max_bytes: u64,
     /// The eviction policy; `mixed` if nodes differ.
-    pub policy: String,
+    pub(crate) policy: String,
     /// Reads that found their key.
-    pub hits: u64,
+    pub(crate) hits: u64,
     /// Reads that did not.
-    pub misses: u64,
+    pub(crate) misses: u64,
     /// Keys evicted to make room.
-    pub evicted: u64,
+    pub(crate) evicted: u64,
     /// Keys that expired.
-    pub expired: u64,
+    pub(crate) expired: u64,
     /// Keys of slots that moved to a node without memory for them.
-    pub lost_in_moves: u64,
+    pub(crate) lost_in_moves: u64,
     /// Estimated accesses to keys within about the last two minutes, to which the shares of hot keys refer.
-    pub recent_uses: u64,
+    pub(crate) recent_uses: u64,
 }
 
 /// The section about the disk tier; for a coordinator, the sums over its nodes, without their standbys.
@@ -252,190 +252,190 @@ pub(crate) struct Disk {
 /// One command.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct CommandReport {
+pub(crate) struct CommandReport {
     /// `get`, `config|get`.
-    pub name: String,
+    pub(crate) name: String,
     /// Times it ran.
-    pub calls: u64,
+    pub(crate) calls: u64,
     /// Times it was refused before it ran.
-    pub rejected: u64,
+    pub(crate) rejected: u64,
     /// Times it returned an error.
-    pub failed: u64,
+    pub(crate) failed: u64,
     /// Its latency while `latency-tracking` was on.
-    pub latency: Latency,
+    pub(crate) latency: Latency,
 }
 
 /// Latencies: a histogram, and percentiles computed from it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Latency {
+pub(crate) struct Latency {
     /// The median in microseconds.
-    pub p50_us: f64,
+    pub(crate) p50_us: f64,
     /// The 99th percentile in microseconds.
-    pub p99_us: f64,
+    pub(crate) p99_us: f64,
     /// The 99.9th percentile in microseconds.
-    pub p999_us: f64,
+    pub(crate) p999_us: f64,
     /// The sum in microseconds.
-    pub sum_us: f64,
+    pub(crate) sum_us: f64,
     /// Durations by bucket.
-    pub histogram: Snapshot,
+    pub(crate) histogram: Snapshot,
 }
 
 /// Use and memory by key prefix.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Prefixes {
+pub(crate) struct Prefixes {
     /// One access in this many was sampled, and counted with that weight; 0 if sampling is off.
-    pub sampled: u64,
+    pub(crate) sampled: u64,
     /// Whether keys and bytes are exact, as every key was visited; otherwise they are estimated from a sample.
-    pub exact: bool,
+    pub(crate) exact: bool,
     /// The prefixes, most memory first; `(none)` stands for keys without one, `(other)` for those beyond the limit.
-    pub list: Vec<PrefixReport>,
+    pub(crate) list: Vec<PrefixReport>,
 }
 
 /// A prefix: the part of keys before the separator.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct PrefixReport {
+pub(crate) struct PrefixReport {
     /// The prefix, without the separator; unprintable bytes are shown as `\xff`.
-    pub prefix: String,
+    pub(crate) prefix: String,
     /// Its keys.
-    pub keys: u64,
+    pub(crate) keys: u64,
     /// Bytes they take.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// Reads that found their key.
-    pub hits: u64,
+    pub(crate) hits: u64,
     /// Reads that did not.
-    pub misses: u64,
+    pub(crate) misses: u64,
     /// Writes.
-    pub writes: u64,
+    pub(crate) writes: u64,
     /// Keys that were evicted.
-    pub evicted: u64,
+    pub(crate) evicted: u64,
     /// The latency of its commands on their node.
-    pub latency: Latency,
+    pub(crate) latency: Latency,
 }
 
 /// The keys of one type; estimated if the prefixes are.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct TypeReport {
+pub(crate) struct TypeReport {
     /// The type, as TYPE names it.
-    pub r#type: String,
+    pub(crate) r#type: String,
     /// Its keys.
-    pub keys: u64,
+    pub(crate) keys: u64,
     /// Bytes they take.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// Idle times of evicted keys, in seconds: how long the memory keeps a key that is not used.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Ages {
+pub(crate) struct Ages {
     /// Keys counted.
-    pub count: u64,
+    pub(crate) count: u64,
     /// The 10th percentile in seconds.
-    pub p10_s: u64,
+    pub(crate) p10_s: u64,
     /// The median in seconds.
-    pub p50_s: u64,
+    pub(crate) p50_s: u64,
     /// The 90th percentile in seconds.
-    pub p90_s: u64,
+    pub(crate) p90_s: u64,
     /// Their sum, in seconds.
-    pub sum_s: u64,
+    pub(crate) sum_s: u64,
     /// A histogram: the upper bound of each bucket in seconds, and its number of keys.
-    pub buckets: Vec<(u64, u64)>,
+    pub(crate) buckets: Vec<(u64, u64)>,
 }
 
 /// The miss-ratio curve: the hit ratio that other memory sizes would give, under LRU.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Curve {
+pub(crate) struct Curve {
     /// Reads that the curve is based on: sampled ones, with their weights.
-    pub reads: f64,
+    pub(crate) reads: f64,
     /// Number of tracked keys.
-    pub tracked: u64,
+    pub(crate) tracked: u64,
     /// The points, ordered by memory.
-    pub points: Vec<CurvePoint>,
+    pub(crate) points: Vec<CurvePoint>,
 }
 
 /// A point of the curve.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct CurvePoint {
+pub(crate) struct CurvePoint {
     /// The memory as a multiple of the limit, or of the used memory if there is none.
-    pub times: f64,
+    pub(crate) times: f64,
     /// The memory in bytes.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// Reads that would hit.
-    pub hits: f64,
+    pub(crate) hits: f64,
     /// Their share of all reads.
-    pub hit_ratio: f64,
+    pub(crate) hit_ratio: f64,
 }
 
 /// A frequently used key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct HotKey {
+pub(crate) struct HotKey {
     /// The key; unprintable bytes are shown as `\xff`.
-    pub key: String,
+    pub(crate) key: String,
     /// The node it is on; empty in a node's own report.
-    pub node: String,
+    pub(crate) node: String,
     /// Estimated accesses within about the last two minutes.
-    pub uses: u64,
+    pub(crate) uses: u64,
     /// Its share of all accesses to its server, or cluster, within that time.
-    pub share: f64,
+    pub(crate) share: f64,
 }
 
 /// A large key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct BigKey {
+pub(crate) struct BigKey {
     /// The key; unprintable bytes are shown as `\xff`.
-    pub key: String,
+    pub(crate) key: String,
     /// The node it is on; empty in a node's own report.
-    pub node: String,
+    pub(crate) node: String,
     /// Its database.
-    pub db: u8,
+    pub(crate) db: u8,
     /// Bytes it takes.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// The type of its value, as TYPE names it.
-    pub r#type: String,
+    pub(crate) r#type: String,
     /// The number of elements of its value; 0 for a string.
-    pub elements: u64,
+    pub(crate) elements: u64,
 }
 
 /// A node as seen by a coordinator.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct NodeReport {
+pub(crate) struct NodeReport {
     /// Its address.
-    pub addr: String,
+    pub(crate) addr: String,
     /// Whether it serves keys: it replies and, in a cluster, holds a lease.
-    pub up: bool,
+    pub(crate) up: bool,
     /// `up`, `no lease` or `down`.
-    pub state: String,
+    pub(crate) state: String,
     /// For how many seconds a node that is down has not been heard; 0 if unknown.
-    pub down_s: u64,
+    pub(crate) down_s: u64,
     /// Why the coordinator cannot use a node that is down, such as a wrong password; empty if unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub problem: String,
+    pub(crate) problem: String,
     /// Its data.
-    pub cache: Cache,
+    pub(crate) cache: Cache,
     /// Recent commands per second.
-    pub commands_per_s: u64,
+    pub(crate) commands_per_s: u64,
     /// The latency of its commands, measured there.
-    pub latency: Latency,
+    pub(crate) latency: Latency,
     /// Seconds since it started.
-    pub uptime_s: u64,
+    pub(crate) uptime_s: u64,
 }
 
 impl NodeReport {
     /// Returns whether it replies, even if it must not serve keys.
-    pub fn answers(&self) -> bool {
+    pub(crate) fn answers(&self) -> bool {
         self.up || self.state == "no lease"
     }
 
     /// Returns whether it has sent a report: it is not down, busy with a script, or a redis-server.
-    pub fn has_figures(&self) -> bool {
+    pub(crate) fn has_figures(&self) -> bool {
         self.answers() && self.cache != Cache::default()
     }
 }
@@ -490,7 +490,7 @@ impl Ages {
 
 impl Latency {
     /// Creates it from a histogram, and the sum in nanoseconds.
-    pub fn new(histogram: Snapshot, ns: u64) -> Self {
+    pub(crate) fn new(histogram: Snapshot, ns: u64) -> Self {
         let mut latency = Latency { sum_us: ns as f64 / 1000.0, histogram, ..Latency::default() };
         latency.work_out();
         latency

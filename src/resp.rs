@@ -10,24 +10,25 @@ pub(crate) mod renames;
 mod reply;
 mod socket;
 
-pub use args::{Args, ArgsBuf};
+pub(crate) use args::{Args, ArgsBuf};
 pub(crate) use args::{EXEC, MULTI, encode};
 pub(crate) use code::{Cause, DISCARDED, ErrorCode, why_discarded};
 pub(crate) use decode::split_inline;
-pub use decode::{Decoded, Decoder, Expected, Limits, ProtocolError};
-pub use frame::{BadReply, Framer};
-pub use output::Output;
-pub use reply::{Error, Proto, Reply};
+pub(crate) use decode::{Decoded, Expected, ProtocolError};
+pub use decode::{Decoder, Limits};
+pub use frame::Framer;
+pub(crate) use output::Output;
+pub(crate) use reply::{Error, Proto, Reply};
 pub(crate) use reply::{is_nothing, put_bulk, put_header};
 pub(crate) use socket::Socket;
 
 /// The version of Redis reported to clients and scripts. redis-py permits client-side caching, which uses CLIENT
 /// TRACKING, only from 7.4 on.
-pub const REDIS_VERSION: &str = "7.4.0";
+pub(crate) const REDIS_VERSION: &str = "7.4.0";
 
 /// Parses a decimal integer exactly as Redis's `string2ll` does: no sign but `-`, no leading zeros, no white space, and
 /// nothing outside `i64`.
-pub fn parse_int(bytes: &[u8]) -> Option<i64> {
+pub(crate) fn parse_int(bytes: &[u8]) -> Option<i64> {
     let (negative, digits) = match bytes {
         [b'-', rest @ ..] => (true, rest),
         _ => (false, bytes),

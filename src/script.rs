@@ -27,11 +27,11 @@ mod run;
 mod running;
 mod stack;
 
-pub use digest::{Digest, digest, parse_digest};
-pub use engine::{Compiled, Engine, Invocation};
-pub use header::Flags;
-pub use known::{Script, Scripts};
-pub use library::{Function, Libraries, Library, LibraryList, Metadata, Notice};
+pub(crate) use digest::{Digest, digest, parse_digest};
+pub(crate) use engine::{Compiled, Engine, Invocation};
+pub(crate) use header::Flags;
+pub(crate) use known::{Script, Scripts};
+pub(crate) use library::{Function, Libraries, Library, LibraryList, Metadata, Notice};
 pub(crate) use pool::STACK_BYTES;
-pub use run::Host;
-pub use running::{Details, Running};
+pub(crate) use run::Host;
+pub(crate) use running::Running;

@@ -33,26 +33,23 @@ mod tls;
 mod upkeep;
 mod workers;
 
-pub use dispatch::{BATCH_MAX, Call, Outcome, Service};
-pub use handle::LoopbackConnector;
-pub use input::Usage;
+pub(crate) use dispatch::{BATCH_MAX, Call, Outcome, Service};
+pub(crate) use handle::LoopbackConnector;
+pub(crate) use input::Usage;
 pub(crate) use input::for_keeping;
-pub use listener::Listeners;
+pub(crate) use listener::Listeners;
 pub(crate) use listener::{bind_tcp, bind_unix, resolve};
 pub(crate) use metadata::retry_soon;
 pub(crate) use pending::{Pending, PendingLimits, Registration};
-pub use replies::{PartReply, Replies};
+pub(crate) use replies::Replies;
 pub(crate) use standby::inlet::CLOSED as STANDBY_HAS_CLOSED;
 pub(crate) use threads::start_on;
-pub use threads::{Running, start};
+pub(crate) use threads::{Running, start};
 pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, spawn_punctual, timeout};
 pub(crate) use tls::log_failed_handshake;
 pub(crate) use workers::Workers;
 
 pub(crate) use crate::config::canonical;
 pub(crate) use crate::state::DENIED;
-pub use crate::state::{
-    Client, ClientMemory, Clients, Coordinators, LeaseGate, Monitors, Queue, ReplyMode, Role,
-    Server, Session,
-};
+pub(crate) use crate::state::{Client, LeaseGate, Queue, ReplyMode, Role, Server, Session};
 pub(crate) use crate::stats::now_us;

@@ -5,7 +5,7 @@ mod plain;
 mod rules;
 mod set;
 
-pub use plain::SLOTS;
+pub(crate) use plain::SLOTS;
 pub(crate) use plain::{plain_slot, tag};
 pub(crate) use rules::{PREFIX_BYTES_MAX, RULES_MAX, RuleChange, Rules, overlap};
 pub use set::SlotSet;

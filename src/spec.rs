@@ -5,7 +5,8 @@ mod keys;
 pub(crate) mod tip;
 
 pub(crate) use foreign::is_foreign;
-pub use keys::{KeyRange, Keys};
+pub use keys::KeyRange;
+pub(crate) use keys::Keys;
 
 use crate::collections::Kind;
 use crate::extensions::{ExtensionType, TYPES};
@@ -24,25 +25,25 @@ pub struct Spec {
     /// The subject of the command.
     pub group: Group,
     /// The version of Redis that introduced it.
-    pub since: &'static str,
+    pub(crate) since: &'static str,
     /// How a coordinator executes it.
     pub route: Route,
     /// The shards that a node locks for it.
-    pub lock: Lock,
+    pub(crate) lock: Lock,
     /// The arguments as documented by Redis.
-    pub syntax: &'static str,
+    pub(crate) syntax: &'static str,
     /// A description in one sentence.
-    pub summary: &'static str,
+    pub(crate) summary: &'static str,
     /// How it accesses its keys: for each range of them, or for all. Commands for shard channels have one, but no keys.
-    pub touches: &'static [Touch],
+    pub(crate) touches: &'static [Touch],
     /// How a coordinator executes it if its keys are in several slots, although its route expects one.
-    pub apart: Option<Apart>,
+    pub(crate) apart: Option<Apart>,
 }
 
 /// A command or subcommand with its position in the table.
 pub struct Entry {
     /// The number of the command or subcommand, from 0, for statistics.
-    pub id: u16,
+    pub(crate) id: u16,
     /// Its properties.
     pub spec: &'static Spec,
     /// `config|get` for a subcommand.
@@ -80,11 +81,12 @@ pub(crate) fn extension_of(command: &str) -> Option<&'static ExtensionType> {
 }
 
 /// The access to a key, in Redis's terms.
-pub struct Touch {
+pub(crate) struct Touch {
     /// Flags that do not depend on options.
-    pub flags: &'static [&'static str],
+    pub(crate) flags: &'static [&'static str],
     /// Flags that depend on options: the options, the flags if one of them is given, and the flags if none is.
-    pub option: Option<(&'static [&'static str], &'static [&'static str], &'static [&'static str])>,
+    pub(crate) option:
+        Option<(&'static [&'static str], &'static [&'static str], &'static [&'static str])>,
 }
 
 impl Touch {
@@ -97,10 +99,10 @@ impl Touch {
 }
 
 /// Returns a request for each key, with the key, or an error if the arguments are invalid.
-pub type Each = fn(Args<'_>) -> Result<Vec<(Vec<u8>, ArgsBuf)>, Error>;
+pub(crate) type Each = fn(Args<'_>) -> Result<Vec<(Vec<u8>, ArgsBuf)>, Error>;
 
 /// How a coordinator executes a command for one slot whose keys are in several.
-pub enum Apart {
+pub(crate) enum Apart {
     /// Refuses it. To reply like Redis, it checks the arguments and the first of the two keys before.
     Refuse {
         /// Checks the options.
@@ -117,11 +119,11 @@ pub mod flag {
     /// Modifies keys or libraries of functions.
     pub const WRITE: u64 = 1;
     /// Reads keys.
-    pub const READONLY: u64 = 1 << 1;
+    pub(crate) const READONLY: u64 = 1 << 1;
     /// May need memory: refused when there is none left.
-    pub const DENYOOM: u64 = 1 << 2;
+    pub(crate) const DENYOOM: u64 = 1 << 2;
     /// Takes constant time, or nearly.
-    pub const FAST: u64 = 1 << 3;
+    pub(crate) const FAST: u64 = 1 << 3;
     /// For operators.
     pub const ADMIN: u64 = 1 << 4;
     /// Allowed before authentication.
@@ -131,57 +133,57 @@ pub mod flag {
     /// Executed immediately between MULTI and EXEC.
     pub const IMMEDIATE: u64 = 1 << 7;
     /// Concerns the state of the connection, not the data.
-    pub const CONNECTION: u64 = 1 << 8;
+    pub(crate) const CONNECTION: u64 = 1 << 8;
     /// Can do harm or take long.
-    pub const DANGEROUS: u64 = 1 << 9;
+    pub(crate) const DANGEROUS: u64 = 1 << 9;
     /// Executed only when the client has no other pending replies, because it changes how or whether replies are sent,
     /// or because it must not overtake other requests.
-    pub const BARRIER: u64 = 1 << 10;
+    pub(crate) const BARRIER: u64 = 1 << 10;
     /// Its reply is sent even when replies are turned off, because it turns them on.
-    pub const UNMUTED: u64 = 1 << 11;
+    pub(crate) const UNMUTED: u64 = 1 << 11;
     /// A container with a common error text for unknown subcommands and for wrong numbers of arguments.
-    pub const LOOSE: u64 = 1 << 12;
+    pub(crate) const LOOSE: u64 = 1 << 12;
     /// Excluded from SLOWLOG, because it only executes other commands, which are included.
-    pub const SKIP_SLOWLOG: u64 = 1 << 13;
+    pub(crate) const SKIP_SLOWLOG: u64 = 1 << 13;
     /// Takes constant time here if its request is short, although Redis does not call it fast.
-    pub const BRIEF: u64 = 1 << 14;
+    pub(crate) const BRIEF: u64 = 1 << 14;
     /// Refused unless `enable-debug-command` allows it.
     pub const PROTECTED: u64 = 1 << 15;
     /// May take long: a coordinator sends it on a separate link, so that it does not delay others.
-    pub const SLOW: u64 = 1 << 16;
+    pub(crate) const SLOW: u64 = 1 << 16;
     /// Waits, outside of MULTI, until there is something to return.
-    pub const BLOCKING: u64 = 1 << 18;
+    pub(crate) const BLOCKING: u64 = 1 << 18;
     /// Publishes messages, or concerns subscriptions.
-    pub const PUBSUB: u64 = 1 << 19;
+    pub(crate) const PUBSUB: u64 = 1 << 19;
     /// Allowed for a RESP2 client with subscriptions, which could not distinguish other replies from messages.
-    pub const SUBSCRIBED: u64 = 1 << 20;
+    pub(crate) const SUBSCRIBED: u64 = 1 << 20;
     /// Refused in scripts.
     pub const NO_SCRIPT: u64 = 1 << 21;
     /// Its handler shows it to monitors, before the commands that it executes.
-    pub const SKIP_MONITOR: u64 = 1 << 22;
+    pub(crate) const SKIP_MONITOR: u64 = 1 << 22;
     /// CLIENT PAUSE WRITE and read-only scripts treat it as a write, although it writes no key: Redis has to replicate
     /// it.
-    pub const MAY_REPLICATE: u64 = 1 << 23;
+    pub(crate) const MAY_REPLICATE: u64 = 1 << 23;
     /// Accepts requests without keys, although it can have some.
     pub const OPTIONAL_KEYS: u64 = 1 << 24;
     /// Allowed while a script takes too long.
-    pub const ALLOW_BUSY: u64 = 1 << 25;
+    pub(crate) const ALLOW_BUSY: u64 = 1 << 25;
     /// Changes only the part of the session that a coordinator's link takes over from its client's shared state, so
     /// that another thread can execute it while a script blocks the link.
-    pub const SHARED: u64 = 1 << 26;
+    pub(crate) const SHARED: u64 = 1 << 26;
     /// Its handler locks shards although its row names none. It must not fail because a script takes too long, so it
     /// waits for the end of the script.
-    pub const LOCKING: u64 = 1 << 27;
+    pub(crate) const LOCKING: u64 = 1 << 27;
     /// Its reply contains a value, so it may have any length. That of SET does only with `GET`.
-    pub const VALUE: u64 = 1 << 17;
+    pub(crate) const VALUE: u64 = 1 << 17;
     /// Deletes all keys, of a database or of all, so a coordinator may repeat it.
-    pub const FLUSH: u64 = 1 << 29;
+    pub(crate) const FLUSH: u64 = 1 << 29;
     /// Redis refuses it on a replica that loads in the background. Only COMMAND uses this flag.
     pub(crate) const NO_ASYNC_LOADING: u64 = 1 << 45;
     /// Waits for replicas, outside of MULTI and scripts.
-    pub const REPLICAS: u64 = 1 << 30;
+    pub(crate) const REPLICAS: u64 = 1 << 30;
     /// Makes the server forget its scripts.
-    pub const FORGETS_SCRIPTS: u64 = 1 << 28;
+    pub(crate) const FORGETS_SCRIPTS: u64 = 1 << 28;
     /// Asks for the debugger of scripts.
     pub(crate) const DEBUGS_SCRIPTS: u64 = 1 << 31;
     /// May reveal the value of any key, so its user must be allowed to read all.
@@ -192,8 +194,7 @@ pub mod flag {
     pub(crate) const PATTERNS: u64 = 1 << 39;
     /// Any argument of this subcommand may be a password.
     pub(crate) const SECRET: u64 = 1 << 40;
-    /// Belongs to the registered type whose prefix its name has. Its group is `Generic`, since the public [`super::Group`]
-    /// cannot get further variants.
+    /// Belongs to the registered type whose prefix its name has. Its group is `Generic`.
     pub(crate) const EXTENSION: u64 = 1 << 42;
     /// A command of search, which a cluster runs without the handler: at a coordinator, or with [`ADMIN`] at a node.
     pub(crate) const SEARCH: u64 = 1 << 43;
@@ -266,7 +267,7 @@ pub enum Group {
 
 impl Group {
     /// Returns the type of the values that its commands use.
-    pub fn kind(self) -> Kind {
+    pub(crate) fn kind(self) -> Kind {
         match self {
             Group::List => Kind::List,
             Group::Set => Kind::Set,
@@ -392,7 +393,7 @@ pub enum Merge {
 
 /// The shards that a node locks for a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Lock {
+pub(crate) enum Lock {
     /// None: the command does not access keys.
     None,
     /// Those of its keys.
@@ -407,7 +408,7 @@ pub enum Lock {
 
 impl Lock {
     /// Returns whether the command concerns all keys. Within EXEC, it needs a lock on all shards.
-    pub fn is_whole(self) -> bool {
+    pub(crate) fn is_whole(self) -> bool {
         matches!(self, Lock::Each | Lock::All)
     }
 }
@@ -517,7 +518,7 @@ impl Spec {
     }
 
     /// Returns the arguments by which clients of Redis Cluster find the node: the keys, or the shard channels.
-    pub fn routing_keys(&self) -> Keys {
+    pub(crate) fn routing_keys(&self) -> Keys {
         if self.touches.is_empty() || !self.keys.is_none() {
             self.keys
         } else if self.arity > 0 {
@@ -529,7 +530,7 @@ impl Spec {
 
     /// Returns whether the nodes' reply to a request is known to be short: a number, a status, or an error.
     #[inline]
-    pub fn is_reply_short(&self, args: Args<'_>) -> bool {
+    pub(crate) fn is_reply_short(&self, args: Args<'_>) -> bool {
         match self.route {
             Route::OneSlot => {
                 let mut options = usize::from(self.arity.unsigned_abs())..args.len();

@@ -23,39 +23,38 @@ pub(crate) mod transactions;
 pub(crate) use crate::config::{Atomicity, SyncPolicy};
 pub(crate) use auth::access::PROCESS_SECRET;
 pub(crate) use auth::logins::Logins;
-pub use auth::user::User;
+pub(crate) use auth::user::User;
 pub(crate) use blocking::Stock;
-pub use blocking::awaited::Awaited;
-pub use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
-pub use blocking::{BlockingRequest, Layout};
+pub(crate) use blocking::awaited::Awaited;
+pub(crate) use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
+pub(crate) use blocking::{BlockingRequest, Layout};
 pub(crate) use channels::Shortcut;
 pub(crate) use channels::outbox::{HANDED_BACK, Message, Publications, Receipt, Unconfirmed};
-pub use channels::topic::{Publication, Subscription, Topic};
+pub(crate) use channels::topic::{Publication, Subscription, Topic};
 pub(crate) use channels::topic::{is_like_events, is_of_each_node, is_of_events};
-pub use channels::{Channels, Subscriptions};
-pub use clients::Clients;
+pub(crate) use channels::{Channels, Subscriptions};
+pub(crate) use clients::Clients;
 pub(crate) use clients::TOO_MANY_CLIENTS;
 pub(crate) use clients::allowance::Allowance;
 pub(crate) use clients::attend::Attend;
-pub use clients::client::Client;
-pub use clients::client::ticket::{Ended, Ticket};
-pub use clients::memory::ClientMemory;
-pub use clients::monitors::Monitors;
-pub use clients::pause::Pause;
+pub(crate) use clients::client::Client;
+pub(crate) use clients::client::ticket::{Ended, Ticket};
+pub(crate) use clients::monitors::Monitors;
+pub(crate) use clients::pause::Pause;
 pub(crate) use clients::session::DENIED;
 pub(crate) use clients::session::disk::DiskNeed;
 pub(crate) use clients::session::exposure::Exposure;
 pub(crate) use clients::session::order::Trial;
-pub use clients::session::queue::Queue;
-pub use clients::session::watching::Watching;
-pub use clients::session::{ReplyMode, Session};
+pub(crate) use clients::session::queue::Queue;
+pub(crate) use clients::session::watching::Watching;
+pub(crate) use clients::session::{ReplyMode, Session};
 pub(crate) use clients::tracking::INVALIDATIONS;
-pub use clients::tracking::{Caching, CachingMode, Follower, Tracking};
+pub(crate) use clients::tracking::{Caching, CachingMode, Follower, Tracking};
 pub(crate) use completions::AWAITS_LEASE;
 pub(crate) use durability::log::{Log, LogFailure, LogStatus};
 pub(crate) use durability::saves::{AtStop, SaveStatus, Saved};
 pub(crate) use intake::{Arriving, NO_INTAKE, Terms as ImportTerms, split_token};
-pub use leases::{Coordinators, LeaseGate};
+pub(crate) use leases::{Coordinators, LeaseGate};
 pub(crate) use leases::{LANE, PARKED, RELAY, RESUMED, TAKES_LATE_REPLIES, TRACKING_LINK};
 pub(crate) use lifecycle::{LOADING, Phase};
 pub(crate) use metadata::{IN_DOUBT, Submitted};
@@ -83,7 +82,7 @@ pub(crate) type NodeHandle = node::Handle<Server>;
 
 /// The role of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub(crate) enum Role {
     /// Stores keys.
     Node,
     /// Distributes keys over nodes.
@@ -92,7 +91,7 @@ pub enum Role {
 
 impl Role {
     /// Returns `node` or `coordinator`.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Role::Node => "node",
             Role::Coordinator => "coordinator",
@@ -104,21 +103,21 @@ impl Role {
 const EXACT_BELOW_US: u64 = 1000;
 
 /// The state of a server that all its workers share. Executing a request does not write to it.
-pub struct Server {
+pub(crate) struct Server {
     /// Its role.
-    pub role: Role,
+    pub(crate) role: Role,
     /// The current parameters.
-    pub config: Config,
+    pub(crate) config: Config,
     /// The keys, on a node.
-    pub store: Option<Arc<Store>>,
+    pub(crate) store: Option<Arc<Store>>,
     /// Present exactly if `store` is.
     node: Option<Arc<NodeState>>,
     /// The charge of the empty store.
-    pub startup_bytes: u64,
+    pub(crate) startup_bytes: u64,
     /// All commands, by id.
-    pub commands: &'static [Entry],
+    pub(crate) commands: &'static [Entry],
     /// The connections.
-    pub clients: Clients,
+    pub(crate) clients: Clients,
     /// The users that clients log in as.
     pub(crate) users: auth::user::Users,
     /// ACL LOG.
@@ -130,17 +129,17 @@ pub struct Server {
     /// Failed logins of clients.
     pub(crate) logins: Logins,
     /// Clients that monitor the commands of others.
-    pub monitors: Monitors,
+    pub(crate) monitors: Monitors,
     /// The subscriptions to what this server publishes.
-    pub channels: Arc<Channels>,
+    pub(crate) channels: Arc<Channels>,
     /// The subscriptions of clients to what nodes publish. On a coordinator, the same as `channels`.
     pub(crate) relayed: Arc<Channels>,
     /// Whether, and until when, requests of clients are paused.
-    pub pause: Pause,
+    pub(crate) pause: Pause,
     /// Clients that are notified of changed keys.
-    pub tracking: Arc<Tracking>,
+    pub(crate) tracking: Arc<Tracking>,
     /// Requests that wait for keys.
-    pub waiters: Arc<Waiters>,
+    pub(crate) waiters: Arc<Waiters>,
     /// The transactions across nodes that it has coordinated.
     pub(crate) transactions: crate::stats::TransactionStats,
     /// The value of `appendonly` at the last [`Server::reconsider_log`], for clients that wait in WAITAOF.
@@ -148,39 +147,39 @@ pub struct Server {
     /// What its stop was told about the final snapshot. A coordinator passes that on to the nodes of its process.
     at_stop: parking_lot::Mutex<AtStop>,
     /// The known scripts.
-    pub scripts: Scripts,
+    pub(crate) scripts: Scripts,
     /// Serves clients while a script takes too long. Set before the server listens.
     pub(crate) attendant: OnceLock<Box<dyn Attend>>,
     /// The coordinators that use this node.
-    pub coordinators: Coordinators,
+    pub(crate) coordinators: Coordinators,
     /// The counters.
-    pub stats: Stats,
+    pub(crate) stats: Stats,
     /// Slow commands, on a node.
-    pub slowlog: SlowLog,
+    pub(crate) slowlog: SlowLog,
     /// The recording of HOTKEYS, on a node.
     pub(crate) hotkeys: hotkeys::Recorder,
     /// Slow events, on a node.
-    pub events: Events,
+    pub(crate) events: Events,
     /// When it started.
-    pub started: Instant,
+    pub(crate) started: Instant,
     /// The time of day, for requests.
-    pub wall: WallClock,
+    pub(crate) wall: WallClock,
     /// When it started, in seconds since 1970.
-    pub started_unix: u64,
+    pub(crate) started_unix: u64,
     /// A random identifier of this run: 40 hexadecimal digits.
-    pub run_id: String,
+    pub(crate) run_id: String,
     /// The number of worker threads.
-    pub workers: usize,
+    pub(crate) workers: usize,
     /// The number of workers that get connections. They are the first ones.
     pub(crate) in_use: AtomicUsize,
     /// How often a connection has moved from one worker to another.
     pub(crate) moved: AtomicU64,
     /// Whether expired keys are removed without being accessed (`DEBUG SET-ACTIVE-EXPIRE`).
-    pub active_expire: AtomicBool,
+    pub(crate) active_expire: AtomicBool,
     /// How the default of `maxmemory` was determined, in words, if none was set on a node.
-    pub default_maxmemory: OnceLock<String>,
+    pub(crate) default_maxmemory: OnceLock<String>,
     /// Its interface to its cluster, if it is a member of one. Set before the server listens.
-    pub cluster: OnceLock<Arc<ClusterHandle>>,
+    pub(crate) cluster: OnceLock<Arc<ClusterHandle>>,
     /// What it shares with the other members of its process.
     pub(crate) process: Arc<Process<Server>>,
     addr: OnceLock<SocketAddr>,
@@ -190,7 +189,7 @@ pub struct Server {
 
 impl Server {
     /// Creates a server with these commands. It does not listen yet.
-    pub fn new(
+    pub(crate) fn new(
         role: Role,
         config: Config,
         store: Option<Arc<Store>>,
@@ -289,14 +288,14 @@ impl Server {
     }
 
     /// Returns the time in microseconds since 1970, without the steps of the system's clock since the start.
-    pub fn now_us(&self) -> u64 {
+    pub(crate) fn now_us(&self) -> u64 {
         now_us()
     }
 
     /// Returns the number of workers that serve connections. They are the first ones, and their number depends on the
     /// load.
     #[inline]
-    pub fn workers_in_use(&self) -> usize {
+    pub(crate) fn workers_in_use(&self) -> usize {
         self.in_use.load(Relaxed)
     }
 
@@ -339,7 +338,7 @@ impl Server {
     }
 
     /// Returns how often a connection has moved from one worker to another.
-    pub fn moved_connections(&self) -> u64 {
+    pub(crate) fn moved_connections(&self) -> u64 {
         self.moved.load(Relaxed)
     }
 
@@ -394,12 +393,12 @@ impl Server {
     }
 
     /// Returns its interface to its cluster, if it is a member of one.
-    pub fn cluster_handle(&self) -> Option<&Arc<ClusterHandle>> {
+    pub(crate) fn cluster_handle(&self) -> Option<&Arc<ClusterHandle>> {
         self.cluster.get()
     }
 
     /// Returns its interface to its cluster if it is a node. Clients then see a Redis Cluster.
-    pub fn member(&self) -> Option<&Arc<ClusterHandle>> {
+    pub(crate) fn member(&self) -> Option<&Arc<ClusterHandle>> {
         self.cluster_handle().filter(|cluster| cluster.fences.is_some())
     }
 
@@ -420,7 +419,7 @@ impl Server {
     }
 
     /// Returns its mode as reported to clients: `cluster`, `standalone` or `sentinel`.
-    pub fn mode(&self) -> &'static str {
+    pub(crate) fn mode(&self) -> &'static str {
         match self.is_cluster() {
             _ if self.is_sentinel() => "sentinel",
             true => "cluster",
@@ -433,7 +432,7 @@ impl Server {
     }
 
     /// Returns whether clients see a Redis Cluster: on its nodes, and on a coordinator that imitates one.
-    pub fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.config.number_of(Setting::ClusterEnabled) != 0
     }
 
@@ -443,7 +442,7 @@ impl Server {
     }
 
     /// Returns the address on which it listens, if it does.
-    pub fn addr(&self) -> Option<SocketAddr> {
+    pub(crate) fn addr(&self) -> Option<SocketAddr> {
         self.addr.get().copied()
     }
 
@@ -499,20 +498,20 @@ impl Server {
     }
 
     /// Returns the TCP port on which it listens; 0 if there is none.
-    pub fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.addr.get().map_or(0, SocketAddr::port)
     }
 
     /// Asks the cluster to take over the slots of this node, which then stops. Returns false if it is not a node of a
     /// cluster, or is already stopping.
-    pub fn leave(&self) -> bool {
+    pub(crate) fn leave(&self) -> bool {
         let cluster =
             self.cluster_handle().filter(|_| self.role == Role::Node && !self.is_stopping());
         cluster.is_some_and(|cluster| cluster.end())
     }
 
     /// Starts to stop: accepts no new connections, sends the replies to requests in flight, and closes connections.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.stopping.send_replace(true);
         self.clients.end_waits();
         self.clients.wake_all();
@@ -527,23 +526,23 @@ impl Server {
     }
 
     /// Stops because of a failure.
-    pub fn fail(&self) {
+    pub(crate) fn fail(&self) {
         self.failed.store(true, Relaxed);
         self.stop();
     }
 
     /// Returns whether it has stopped because of a failure.
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.failed.load(Relaxed)
     }
 
     /// Returns whether it is stopping.
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
     }
 
     /// Waits until it starts to stop.
-    pub async fn stopped(&self) {
+    pub(crate) async fn stopped(&self) {
         let mut stopping = self.stopping.subscribe();
         // The sender lives as long as `self`, so this cannot fail.
         drop(stopping.wait_for(|stopping| *stopping).await);

@@ -16,12 +16,12 @@ mod timestamp;
 mod transactions;
 
 pub(crate) use clock::{now_us, unix_us};
-pub use counter::add;
-pub use events::{Event, Events, Sample, Series};
-pub use histogram::{Histogram, Snapshot};
-pub use slowlog::SlowLog;
+pub(crate) use counter::add;
+pub(crate) use events::{Event, Events, Sample, Series};
+pub(crate) use histogram::{Histogram, Snapshot};
+pub(crate) use slowlog::SlowLog;
 pub(crate) use slowlog::redacted;
-pub use timestamp::{Timestamp, WallClock};
+pub(crate) use timestamp::{Timestamp, WallClock};
 pub(crate) use transactions::{CommonPrefix, TransactionStats};
 
 use crate::spec::{Entry, Group, Lock, Spec};
@@ -37,11 +37,11 @@ const CODE_BYTES_MAX: usize = 30;
 /// Number of traffic samples, from which the rates in INFO are calculated.
 const SAMPLES: usize = 16;
 /// Milliseconds between samples of the traffic.
-pub const SAMPLE_MS: u64 = 100;
+pub(crate) const SAMPLE_MS: u64 = 100;
 
 /// The statistics of one command on one worker.
 #[derive(Default)]
-pub struct CommandStats {
+pub(crate) struct CommandStats {
     calls: AtomicU64,
     ns: AtomicU64,
     rejected: AtomicU64,
@@ -50,16 +50,16 @@ pub struct CommandStats {
 }
 
 /// The counters of one worker.
-pub struct WorkerStats {
+pub(crate) struct WorkerStats {
     /// Bytes read from clients.
-    pub net_in: AtomicU64,
+    pub(crate) net_in: AtomicU64,
     /// Bytes written to clients.
-    pub net_out: AtomicU64,
+    pub(crate) net_out: AtomicU64,
     /// The number of reads from clients, and of writes to them.
     pub(crate) reads: AtomicU64,
     pub(crate) writes: AtomicU64,
     /// Times that the worker has slept before it polled for input: see `poll-interval-us`.
-    pub delayed_polls: AtomicU64,
+    pub(crate) delayed_polls: AtomicU64,
     commands: AtomicU64,
     /// Whether the latency of each command is recorded.
     tracking: AtomicBool,
@@ -88,7 +88,7 @@ impl WorkerStats {
 
     /// Counts `count` executions of a command that took `ns` nanoseconds in total, and attributes the mean to each.
     /// `failed` of them returned an error.
-    pub fn executed(&self, id: u16, count: u64, ns: u64, failed: u64) {
+    pub(crate) fn executed(&self, id: u16, count: u64, ns: u64, failed: u64) {
         let stats = &self.by_command[id as usize];
         add(&self.commands, count);
         add(&stats.calls, count);
@@ -104,24 +104,24 @@ impl WorkerStats {
     /// Counts down to the next command whose latency is counted by key prefix, and returns whether this is the one. If
     /// so, the worker must call [`WorkerStats::sample_after`].
     #[inline]
-    pub fn is_sample_due(&self) -> bool {
+    pub(crate) fn is_sample_due(&self) -> bool {
         let until = self.until.load(Relaxed) - 1;
         self.until.store(until, Relaxed);
         until == 0
     }
 
     /// Sets the number of commands until the next one whose latency is counted by key prefix.
-    pub fn sample_after(&self, after: u32) {
+    pub(crate) fn sample_after(&self, after: u32) {
         self.until.store(after, Relaxed);
     }
 
     /// Counts a command that was rejected before it was executed.
-    pub fn rejected(&self, id: u16) {
+    pub(crate) fn rejected(&self, id: u16) {
         add(&self.by_command[id as usize].rejected, 1);
     }
 
     /// Counts an error reply by its code, the first word of the text.
-    pub fn error(&self, code: &str) {
+    pub(crate) fn error(&self, code: &str) {
         // A script may reply with any text, but INFO has a line for each code.
         let code = match code.len() {
             ..=CODE_BYTES_MAX => code.replace(['#', ':', '\r', '\n'], "_"),
@@ -156,25 +156,25 @@ impl WorkerStats {
 }
 
 /// The counters of one command, added over all workers.
-pub struct CommandTotals {
+pub(crate) struct CommandTotals {
     /// The full name, for example `get` or `config|get`.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// Number of executions.
-    pub calls: u64,
+    pub(crate) calls: u64,
     /// Total execution time in nanoseconds.
-    pub ns: u64,
+    pub(crate) ns: u64,
     /// Number of times that it was rejected before it was executed.
-    pub rejected: u64,
+    pub(crate) rejected: u64,
     /// Number of error replies.
-    pub failed: u64,
+    pub(crate) failed: u64,
     /// Its latencies while they were recorded.
-    pub latency: Snapshot,
+    pub(crate) latency: Snapshot,
     /// Total execution time in nanoseconds while latencies were recorded.
-    pub latency_ns: u64,
+    pub(crate) latency_ns: u64,
 }
 
 /// The counters of a server.
-pub struct Stats {
+pub(crate) struct Stats {
     /// All commands, by id.
     commands: &'static [Entry],
     /// Two for each worker: the first half counts requests, and the second half the calls of scripts.
@@ -184,9 +184,9 @@ pub struct Stats {
     /// Nanoseconds spent in the periodic removal of expired keys.
     pub(crate) expire_cycle_ns: AtomicU64,
     /// Number of accepted connections.
-    pub connections: AtomicU64,
+    pub(crate) connections: AtomicU64,
     /// Number of connections refused because there were too many.
-    pub rejected_connections: AtomicU64,
+    pub(crate) rejected_connections: AtomicU64,
     /// Samples of [`Stats::traffic`], each followed by the number of calls of scripts.
     samples: Mutex<VecDeque<[u64; 4]>>,
     /// Latencies of sampled commands by the prefix of their first key, and those of all further prefixes.
@@ -195,7 +195,7 @@ pub struct Stats {
 
 impl Stats {
     /// Creates the counters of these commands for this many workers.
-    pub fn new(workers: usize, commands: &'static [Entry]) -> Self {
+    pub(crate) fn new(workers: usize, commands: &'static [Entry]) -> Self {
         let count = commands.len();
         Stats {
             commands,
@@ -210,7 +210,7 @@ impl Stats {
     }
 
     /// Returns the counters of one worker.
-    pub fn worker(&self, index: usize) -> &Arc<WorkerStats> {
+    pub(crate) fn worker(&self, index: usize) -> &Arc<WorkerStats> {
         &self.workers[index]
     }
 
@@ -267,22 +267,22 @@ impl Stats {
     }
 
     /// Sets whether the latency of each command is recorded (`latency-tracking`).
-    pub fn set_tracking(&self, on: bool) {
+    pub(crate) fn set_tracking(&self, on: bool) {
         self.all().for_each(|worker| worker.tracking.store(on, Relaxed));
     }
 
     /// Returns how often workers have slept before they polled for input.
-    pub fn delayed_polls(&self) -> u64 {
+    pub(crate) fn delayed_polls(&self) -> u64 {
         self.all().map(|worker| worker.delayed_polls.load(Relaxed)).sum()
     }
 
     /// Returns the number of executed commands, and the bytes read and written.
-    pub fn traffic(&self) -> [u64; 3] {
+    pub(crate) fn traffic(&self) -> [u64; 3] {
         [self.sum(|w| &w.commands), self.sum(|w| &w.net_in), self.sum(|w| &w.net_out)]
     }
 
     /// Returns the total time of scripts in nanoseconds, including waiting for others.
-    pub fn scripts_ns(&self) -> u64 {
+    pub(crate) fn scripts_ns(&self) -> u64 {
         let is_script = |spec: &Spec| spec.group == Group::Scripting && spec.lock == Lock::All;
         let scripts = self.commands.iter().filter(|entry| is_script(entry.spec));
         let each = scripts
@@ -291,7 +291,7 @@ impl Stats {
     }
 
     /// Takes a traffic sample. Called every [`SAMPLE_MS`].
-    pub fn sample(&self) {
+    pub(crate) fn sample(&self) {
         let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         if samples.len() > SAMPLES {
             samples.pop_front();
@@ -302,7 +302,7 @@ impl Stats {
     }
 
     /// Returns commands, bytes read and bytes written per second, over the last samples.
-    pub fn rates(&self) -> [u64; 3] {
+    pub(crate) fn rates(&self) -> [u64; 3] {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let (Some(first), Some(last)) = (samples.front(), samples.back()) else { return [0; 3] };
         let ms = (samples.len() as u64 - 1) * SAMPLE_MS;
@@ -313,7 +313,7 @@ impl Stats {
 
     /// Returns the commands per second in the last half second. On a busy machine, two samples may be taken at almost the
     /// same time, so more than the last interval counts.
-    pub fn latest_rate(&self) -> u64 {
+    pub(crate) fn latest_rate(&self) -> u64 {
         let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         let mut latest = samples.iter().rev().map(|[commands, ..]| *commands).take(6);
         let (Some(now), Some(before)) = (latest.next(), latest.next_back()) else { return 0 };
@@ -322,24 +322,24 @@ impl Stats {
 
     /// Records the latency of a command by the prefix of its key.
     #[cold]
-    pub fn note_prefix(&self, prefix: &[u8], ns: u64) {
+    pub(crate) fn note_prefix(&self, prefix: &[u8], ns: u64) {
         let mut prefixes = self.prefixes.lock().unwrap_or_else(PoisonError::into_inner);
         let (known, other) = &mut *prefixes;
         known.find(prefix, Snapshot::count, |took| other.add(&took)).record(ns);
     }
 
     /// Restarts the countdown to the next command whose latency is counted by key prefix.
-    pub fn rearm(&self) {
+    pub(crate) fn rearm(&self) {
         self.all().for_each(|worker| worker.sample_after(1));
     }
 
     /// Resets the latencies by key prefix.
-    pub fn forget_prefixes(&self) {
+    pub(crate) fn forget_prefixes(&self) {
         *self.prefixes.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
     }
 
     /// Returns latencies by key prefix.
-    pub fn prefixes(&self) -> Vec<(Vec<u8>, Snapshot)> {
+    pub(crate) fn prefixes(&self) -> Vec<(Vec<u8>, Snapshot)> {
         let prefixes = self.prefixes.lock().unwrap_or_else(PoisonError::into_inner);
         let known = prefixes.0.iter().map(|(prefix, took)| (prefix.to_vec(), took.clone()));
         let other = (prefixes.1.count() > 0).then(|| (OTHER.to_vec(), prefixes.1.clone()));
@@ -347,13 +347,13 @@ impl Stats {
     }
 
     /// Returns the latencies of all commands together.
-    pub fn latency(&self) -> Snapshot {
+    pub(crate) fn latency(&self) -> Snapshot {
         let all = self.all().flat_map(|worker| &worker.by_command);
         Snapshot::of(all.filter_map(|stats| stats.latency.get()).map(Box::as_ref))
     }
 
     /// Returns the commands that were called or rejected.
-    pub fn commands(&self) -> Vec<CommandTotals> {
+    pub(crate) fn commands(&self) -> Vec<CommandTotals> {
         let all = self.commands.iter().map(|found| {
             let each = || self.all().map(|worker| &worker.by_command[found.id as usize]);
             let sum = |counter: fn(&CommandStats) -> &AtomicU64| {
@@ -374,7 +374,7 @@ impl Stats {
     }
 
     /// Returns the number of error replies by code.
-    pub fn errors(&self) -> BTreeMap<String, u64> {
+    pub(crate) fn errors(&self) -> BTreeMap<String, u64> {
         let mut sum = BTreeMap::new();
         for worker in self.all() {
             let errors = worker.errors.lock().unwrap_or_else(PoisonError::into_inner);
@@ -386,7 +386,7 @@ impl Stats {
     }
 
     /// Resets everything to zero (`CONFIG RESETSTAT`).
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.all().for_each(|worker| worker.reset());
         self.expire_cycle_ns.store(0, Relaxed);
         self.connections.store(0, Relaxed);

@@ -50,53 +50,52 @@ mod tier;
 mod tracked;
 mod transaction;
 mod upkeep;
-pub mod usage;
+pub(crate) mod usage;
 mod value;
 mod waits;
 mod watched;
 mod wheel;
 
-pub use access::{Access, Expiry, View};
-pub(crate) use access::{KeyView, LazyValue, Outline};
-pub use budget::Budget;
+pub use access::Expiry;
+pub(crate) use access::{Access, KeyView, LazyValue, Outline};
+pub(crate) use budget::Budget;
 pub(crate) use cold_value::{ColdValue, ObjectFormat, Opened, Read};
 pub(crate) use compression::codec::Compressed;
 pub(crate) use compression::{Compression, Insistence, VALUE_BYTES};
 pub(crate) use defragment::Defragmentation;
-pub use effect::Effect;
-pub use error::Error;
+pub(crate) use effect::Effect;
+pub(crate) use error::Error;
 pub(crate) use events::Interest;
-pub use events::{Classes, Events, Listener};
-pub use eviction::ages::Ages;
+pub(crate) use events::{Classes, Events, Listener};
+pub(crate) use eviction::ages::Ages;
 pub use eviction::policy::Policy;
 pub(crate) use exemptions::{Exemptions, ceiling_of};
 pub(crate) use fills::{FillLease, FillStats, Fills};
 pub(crate) use journal::feed::Feed;
 pub(crate) use journal::horizon::Hold;
 pub(crate) use journal::{Change, ChangedKey, Recorder};
-pub(crate) use key_sample::DetailedSample;
-pub use key_sample::KeySample;
-pub(crate) use keyspace::{Bound, Glimpse, KeyVisitor, Leaves, Patch, Stored, UndoLog};
-pub use keyspace::{Keyspace, LockSet, RandomKey, SlotCursor, Visited, Visitor};
+pub(crate) use keyspace::{Bound, Glimpse, Leaves, Patch, Stored, UndoLog, Visitor};
+pub use keyspace::{Keyspace, LockSet};
+pub(crate) use keyspace::{RandomKey, SlotCursor};
 pub(crate) use large::allocated;
 pub(crate) use moment::Moment;
 pub(crate) use names::{Affected, Bulk, Names};
 pub(crate) use object::AnyObject;
 pub(crate) use owned::OwnedValue;
-pub use partition::{DATABASES, SHARDS};
+pub(crate) use partition::{DATABASES, SHARDS};
 pub(crate) use partition::{DATABASES_MAX, DbSet, databases};
 use shard::Common;
-pub use shard::{DbStats, PrefetchStage, Shard, ShardStats};
+pub(crate) use shard::{DbStats, PrefetchStage, Shard, ShardStats};
 pub(crate) use shard::{Former, Preserver};
-pub use sweep::{ScanCursor, Sweep};
+pub(crate) use sweep::{ScanCursor, Sweep};
 pub(crate) use tier::reading::{Reading, ScriptNeeds, Steps};
 pub(crate) use tier::room::Occupancy;
 pub(crate) use tier::{Tier, TierCounters, TierSettings};
 pub(crate) use usage::queues::EvictedQueue;
-pub use value::{Form, Str, Value};
+pub(crate) use value::{Form, Str};
 pub(crate) use value::{ValueRef, ValueType};
-pub use waits::{Busy, Waits, name_worker};
-pub use watched::Watch;
+pub(crate) use waits::{Busy, Waits, name_worker};
+pub(crate) use watched::Watch;
 
 use eviction::tails::Tails;
 use hash::KeyHasher;
@@ -118,12 +117,12 @@ const ENTRY_BYTES_MAX: usize = 192;
 
 /// The memory for entries and index, in bytes.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Cells {
+pub(crate) struct Cells {
     /// The part in use.
-    pub used: usize,
+    pub(crate) used: usize,
     /// The memory taken from the system. The unused part is free for entries of the same size, until compaction returns
     /// it.
-    pub committed: usize,
+    pub(crate) committed: usize,
 }
 
 /// The keys of a node.
@@ -145,13 +144,13 @@ pub struct Store {
     pub(crate) tier: Arc<Tier>,
     lent: Lent,
     /// The workers that wait for a shard.
-    pub waits: Waits,
+    pub(crate) waits: Waits,
     /// The memory limit, the memory in use, and the eviction policy.
     pub budget: Budget,
     /// Statistics about the use of keys.
-    pub usage: Arc<Usage>,
+    pub(crate) usage: Arc<Usage>,
     /// Notifications about keys.
-    pub events: Arc<Events>,
+    pub(crate) events: Arc<Events>,
 }
 
 /// The shards that a request lends to the thread of the disk tier: see `tier/lending.rs`.
@@ -224,7 +223,7 @@ impl Store {
     /// Prefetches what a lookup of the key with this hash will need, unless its shard is locked. Returns whether
     /// another step is useful.
     #[inline(always)]
-    pub fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
+    pub(crate) fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
         self.shards[shard_index(hash)].try_lock().is_some_and(|shard| shard.prefetch(hash, what))
     }
 
@@ -265,7 +264,7 @@ impl Store {
 
     /// Returns the hash slot of a key, given its hash.
     #[inline]
-    pub fn slot(&self, hash: u64, key: &[u8]) -> u16 {
+    pub(crate) fn slot(&self, hash: u64, key: &[u8]) -> u16 {
         if self.hasher.is_by_slot() { slot_in(hash) } else { slot_of(key) }
     }
 
@@ -296,18 +295,18 @@ impl Store {
     }
 
     /// Returns the number of keys that the reaper still has to free, and the number that it has freed.
-    pub fn lazily_freed(&self) -> (usize, usize) {
+    pub(crate) fn lazily_freed(&self) -> (usize, usize) {
         self.reaper.keys()
     }
 
     /// Makes the allocator return free memory to the system soon.
-    pub fn purge(&self) {
+    pub(crate) fn purge(&self) {
         self.free([Box::new(Purge) as Garbage]);
     }
 
     /// Hides the keys of some hash slots from commands that list or count keys, and shows all others. Commands that name
     /// a hidden key still find it.
-    pub fn hide(&self, slots: &SlotSet) {
+    pub(crate) fn hide(&self, slots: &SlotSet) {
         self.events.hidden.set(slots);
     }
 
@@ -317,12 +316,12 @@ impl Store {
     }
 
     /// Marks all watched keys (WATCH) as changed.
-    pub fn touch_watches(&self) {
+    pub(crate) fn touch_watches(&self) {
         (0..SHARDS).for_each(|index| self.lock(index).touch_watches());
     }
 
     /// Sets which uses of keys are sampled.
-    pub fn watch(&self, settings: usage::Settings) {
+    pub(crate) fn watch(&self, settings: usage::Settings) {
         if !self.usage.configure(settings) {
             return;
         }
@@ -336,7 +335,7 @@ impl Store {
     }
 
     /// Returns when the next key, or the next field of a hash, expires.
-    pub fn next_expiry(&self) -> Option<u64> {
+    pub(crate) fn next_expiry(&self) -> Option<u64> {
         let next = (0..SHARDS).filter_map(|index| self.lock(index).next_expiry()).min();
         next.filter(|&time| self.budget.horizon.limit(time) == time)
     }

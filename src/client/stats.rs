@@ -29,20 +29,20 @@ use super::standbys;
 
 /// The requested view of the statistics.
 #[derive(Debug, Clone, Default)]
-pub struct Selection {
+pub(crate) struct Selection {
     /// The breakdown; `None` for the overview.
-    pub by: Option<By>,
+    pub(crate) by: Option<By>,
     /// The interval at which to repeat; `None` for a single report.
-    pub watch: Option<Duration>,
+    pub(crate) watch: Option<Duration>,
     /// Number of repetitions; `None` for no limit.
-    pub count: Option<u64>,
+    pub(crate) count: Option<u64>,
     /// Prints the server's JSON.
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// What statistics can be broken down by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum By {
+pub(crate) enum By {
     /// By key prefix.
     Prefix,
     /// By command.
@@ -51,10 +51,10 @@ pub enum By {
 
 impl By {
     /// The names of the breakdowns on the command line.
-    pub const NAMES: [&'static str; 2] = ["prefix", "command"];
+    pub(crate) const NAMES: [&'static str; 2] = ["prefix", "command"];
 
     /// Returns the breakdown with this name.
-    pub fn named(name: &str) -> Option<By> {
+    pub(crate) fn named(name: &str) -> Option<By> {
         match name {
             "prefix" => Some(By::Prefix),
             "command" => Some(By::Command),

@@ -29,9 +29,9 @@ mod takeovers;
 mod tests;
 mod ticks;
 
-pub use file::{Conflict, Decision, FileAuthority, TableAuthority};
-pub use group::{Decider, GroupAuthority};
-pub use peer::Peer;
+pub(crate) use file::{Decision, FileAuthority, TableAuthority};
+pub(crate) use group::{Decider, GroupAuthority};
+pub(crate) use peer::Peer;
 
 use super::failover::pairs::Report;
 use super::migration::transfers::Transfers;
@@ -51,7 +51,7 @@ use std::collections::BTreeMap;
 
 /// An action for the driver of the authority.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Answer a member's heartbeat.
     Grant(NodeId, Grant),
     /// Tell a member that there is something new.
@@ -66,7 +66,7 @@ pub enum Action {
 type Waiting = BTreeMap<NodeId, (u64, u64)>;
 
 /// The state of the authority. All times are by its own clock.
-pub struct Authority<T> {
+pub(crate) struct Authority<T> {
     decider: T,
     rules: Rules,
     step_slots: u16,
@@ -120,13 +120,13 @@ pub struct Authority<T> {
 impl<T: TableAuthority> Authority<T> {
     /// Creates the authority of a process that has just started or been elected. At most `step_slots` slots of live
     /// members move per [`STEP_MS`].
-    pub fn new(decider: T, step_slots: u16, now_ms: u64) -> Self {
+    pub(crate) fn new(decider: T, step_slots: u16, now_ms: u64) -> Self {
         Self::with_rules(decider, step_slots, now_ms, Rules::ALL)
     }
 
     /// Creates the authority of a new cluster. Its key has just been generated, so there are no earlier leases to wait
     /// for.
-    pub fn of_new_cluster(decider: T, step_slots: u16, now_ms: u64) -> Self {
+    pub(crate) fn of_new_cluster(decider: T, step_slots: u16, now_ms: u64) -> Self {
         let mut authority = Self::new(decider, step_slots, now_ms);
         (authority.begin_ms, authority.lease_from_ms) = (0, 0);
         if authority.decider.table().is_parked() || authority.decider.table().has_tenures() {
@@ -204,28 +204,28 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Delays the first table of a cluster until this many nodes are there, and no longer.
-    pub fn expect(&mut self, nodes: usize) {
+    pub(crate) fn expect(&mut self, nodes: usize) {
         self.expected = nodes;
     }
 
     /// Returns the table authority. The caller must call [`Authority::tick`] after changing its state.
-    pub fn decider(&mut self) -> &mut T {
+    pub(crate) fn decider(&mut self) -> &mut T {
         &mut self.decider
     }
 
     /// Returns the cluster for which it decides. `None` before the first table, and in clusters that an
     /// earlier release has founded.
-    pub fn cluster(&self) -> Option<ClusterId> {
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.decider.table().cluster
     }
 
     /// Returns all known members.
-    pub fn peers(&self) -> &BTreeMap<NodeId, Peer> {
+    pub(crate) fn peers(&self) -> &BTreeMap<NodeId, Peer> {
         &self.peers
     }
 
     /// Returns the number of slots that were taken from their owners, which have not given them up yet.
-    pub fn releasing(&self) -> usize {
+    pub(crate) fn releasing(&self) -> usize {
         // After a start, several members may have to give up the same slots.
         let mut slots = SlotSet::default();
         self.releases.iter().for_each(|release| slots.insert(release.slots.clone()));
@@ -235,13 +235,13 @@ impl<T: TableAuthority> Authority<T> {
     /// Returns the member that knows a table unknown to this authority, and the epoch. The authority has then stopped
     /// granting and deciding, because its file is not the cluster's. An operator has to restore the file, or to restart
     /// all nodes, empty, before the authority.
-    pub fn refused(&self) -> Option<(NodeId, Epoch)> {
+    pub(crate) fn refused(&self) -> Option<(NodeId, Epoch)> {
         self.refused
     }
 
     /// Returns whether it has a table that is the cluster's, or was until it refused to go on. If it has granted leases
     /// by this table, its file was up to date, so the unknown table is that of another authority.
-    pub fn has_valid_table(&self) -> bool {
+    pub(crate) fn has_valid_table(&self) -> bool {
         let (table, from_ms) = (self.decider.table(), self.lease_from_ms);
         // Leases of earlier processes have ended by then.
         let has_granted = |member: &Member| {
@@ -252,17 +252,17 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Returns the time from which leases are granted.
-    pub fn lease_from_ms(&self) -> u64 {
+    pub(crate) fn lease_from_ms(&self) -> u64 {
         self.lease_from_ms
     }
 
     /// Stops granting and deciding, because another authority has been active for longer.
-    pub fn step_down(&mut self, other: NodeId) {
+    pub(crate) fn step_down(&mut self, other: NodeId) {
         self.refused.get_or_insert((other, self.decider.table().epoch));
     }
 
     /// Must be called at [`Authority::next_tick_ms`], or more often.
-    pub fn tick(&mut self, now_ms: u64) -> Vec<Action> {
+    pub(crate) fn tick(&mut self, now_ms: u64) -> Vec<Action> {
         self.catch_up(now_ms);
         if !self.has_begun && now_ms >= self.lease_from_ms && self.refused.is_none() {
             self.has_begun = true;
@@ -276,7 +276,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Handles a closed connection. The member counts as down, but may serve until its lease ends.
-    pub fn closed(&mut self, now_ms: u64, id: NodeId) -> Vec<Action> {
+    pub(crate) fn closed(&mut self, now_ms: u64, id: NodeId) -> Vec<Action> {
         self.catch_up(now_ms);
         let has_left = self.has_left(id, now_ms);
         if has_left && self.releases.iter().all(|release| release.from != id) {
@@ -294,7 +294,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the address of another process that has the sender's id and may still be running. Then the heartbeat
     /// must not be handled.
-    pub fn id_holder(&mut self, now_ms: u64, heartbeat: &Heartbeat) -> Option<String> {
+    pub(crate) fn id_holder(&mut self, now_ms: u64, heartbeat: &Heartbeat) -> Option<String> {
         self.catch_up(now_ms);
         let peer = self.peers.get(&heartbeat.id)?;
         let member = self.decider.table().member(heartbeat.id);

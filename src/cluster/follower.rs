@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Where to send a request for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Route {
+pub(crate) enum Route {
     /// To this member of the table. The link first announces the epoch of the table (`Table::epoch`), unless it was
     /// the last one that it announced.
     To(u16),
@@ -53,7 +53,7 @@ struct LastHeartbeat {
 }
 
 /// The state of a coordinator. The authority's own coordinator has one too.
-pub struct Follower {
+pub(crate) struct Follower {
     identity: Identity,
     table: Table,
     /// Members that the authority cannot reach. Cleared when the authority has been silent for too long.
@@ -80,7 +80,7 @@ pub struct Follower {
 
 impl Follower {
     /// Creates the state of a coordinator that has just started and knows no table.
-    pub fn new(identity: Identity, now_ms: u64) -> Self {
+    pub(crate) fn new(identity: Identity, now_ms: u64) -> Self {
         Follower {
             identity,
             table: Table::default(),
@@ -111,12 +111,12 @@ impl Follower {
 
     /// Returns whether this coordinator has just started and still expects the authority's first answer. Requests that
     /// fail now would be served a moment later.
-    pub fn awaits_table(&self) -> bool {
+    pub(crate) fn awaits_table(&self) -> bool {
         self.last_ms < self.awaited_until_ms
     }
 
     /// Returns where to send a request for a slot.
-    pub fn route(&self, slot: u16) -> Route {
+    pub(crate) fn route(&self, slot: u16) -> Route {
         let giver = || {
             let (_, number) = self.table.givers().iter().find(|(run, _)| run.contains(&slot))?;
             self.table.members.get(number)
@@ -151,12 +151,12 @@ impl Follower {
     }
 
     /// Returns whether a member is known to be unavailable.
-    pub fn is_down(&self, id: NodeId) -> bool {
+    pub(crate) fn is_down(&self, id: NodeId) -> bool {
         self.closed.contains(&id) || self.down.contains(&id)
     }
 
     /// Returns when to call [`Follower::tick`] next. Any other call may bring that time forward.
-    pub fn next_ms(&self) -> u64 {
+    pub(crate) fn next_ms(&self) -> u64 {
         self.next_ms
     }
 
@@ -169,7 +169,7 @@ impl Follower {
     }
 
     /// Returns a heartbeat for the authority if one is due.
-    pub fn tick(&mut self, now_ms: u64) -> Option<Heartbeat> {
+    pub(crate) fn tick(&mut self, now_ms: u64) -> Option<Heartbeat> {
         self.catch_up(now_ms);
         if now_ms >= self.grace_until_ms {
             self.closed.append(&mut self.unsure);
@@ -182,7 +182,7 @@ impl Follower {
     }
 
     /// Returns the last heartbeat of a coordinator that stops.
-    pub fn leave(&mut self, now_ms: u64) -> Heartbeat {
+    pub(crate) fn leave(&mut self, now_ms: u64) -> Heartbeat {
         Heartbeat { leaving: true, ..self.heartbeat(now_ms) }
     }
 
@@ -209,7 +209,7 @@ impl Follower {
     }
 
     /// Handles the authority's news of a change. Returns a heartbeat that asks for it, if one may be sent yet.
-    pub fn news(&mut self, now_ms: u64, epoch: Epoch) -> Option<Heartbeat> {
+    pub(crate) fn news(&mut self, now_ms: u64, epoch: Epoch) -> Option<Heartbeat> {
         self.see(epoch);
         self.next_ms = self.next_ms.min(self.sent_ms + HEARTBEAT_GAP_MS);
         self.tick(now_ms)
@@ -224,7 +224,7 @@ impl Follower {
     }
 
     /// Handles the authority's answer. Returns whether to route waiting requests again.
-    pub fn grant(&mut self, now_ms: u64, grant: &Grant) -> bool {
+    pub(crate) fn grant(&mut self, now_ms: u64, grant: &Grant) -> bool {
         let is_old = grant.epoch < self.table.epoch || grant.sent_ms < self.answered_ms;
         if grant.incarnation != self.identity.incarnation || is_old {
             return false;
@@ -255,7 +255,7 @@ impl Follower {
     /// no effect.
     ///
     /// The rule is that of the authority: a lease ends at most `RETURN_MS` after the last heartbeat.
-    pub fn id_holder(&self, now_ms: u64, heartbeat: &Heartbeat) -> Option<&str> {
+    pub(crate) fn id_holder(&self, now_ms: u64, heartbeat: &Heartbeat) -> Option<&str> {
         let last = self.heard.get(&heartbeat.id)?;
         let is_next =
             self.closed.contains(&heartbeat.id) && heartbeat.incarnation > last.incarnation;
@@ -266,7 +266,7 @@ impl Follower {
     }
 
     /// Handles a node's heartbeat. Returns whether to route waiting requests again.
-    pub fn heard(&mut self, now_ms: u64, heartbeat: &Heartbeat) -> bool {
+    pub(crate) fn heard(&mut self, now_ms: u64, heartbeat: &Heartbeat) -> bool {
         let Heartbeat { id, incarnation, beat, epoch, ref address, .. } = *heartbeat;
         self.see(epoch);
         let last = self.heard.get(&id);
@@ -289,7 +289,7 @@ impl Follower {
     ///
     /// Shortly after a pause of this process it proves nothing, because the node may have closed a connection that was
     /// not answered. The node reconnects soon, or counts as down then.
-    pub fn closed(&mut self, now_ms: u64, id: NodeId) -> bool {
+    pub(crate) fn closed(&mut self, now_ms: u64, id: NodeId) -> bool {
         self.catch_up(now_ms);
         if self.table.number(id).is_none() {
             return false;

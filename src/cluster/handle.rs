@@ -35,11 +35,11 @@ use tokio::sync::{Notify, mpsc, watch};
 const ORDERS_MAX: usize = 64;
 
 /// The user of coordinators on nodes, once they have proved that they have the cluster's key.
-pub const INTERNAL_USER: &str = "larder-coordinator";
+pub(crate) const INTERNAL_USER: &str = "larder-coordinator";
 
 /// An order of a server to its membership.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Order {
+pub(crate) enum Order {
     /// A coordinator's link has announced a table of this epoch.
     Linked(Epoch),
     /// This member, or another one, has to give its slots to others, and to stop.
@@ -65,43 +65,43 @@ pub(crate) enum Errand {
 
 /// A connection to another member.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Contact {
+pub(crate) struct Contact {
     /// The other member.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// Whether this member opened it.
-    pub is_ours: bool,
+    pub(crate) is_ours: bool,
     /// When it was opened, in milliseconds since 1970.
-    pub since_ms: u64,
+    pub(crate) since_ms: u64,
 }
 
 /// A server's interface to its cluster.
-pub struct ClusterHandle {
+pub(crate) struct ClusterHandle {
     /// This member's identifier.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// The address for RESP by which others reach it, as `host:port`.
-    pub address: String,
+    pub(crate) address: String,
     /// The secret that coordinators and nodes prove to each other.
-    pub secret: Secret,
+    pub(crate) secret: Secret,
     /// The slots that this node may serve, for each worker. `None` on coordinators.
-    pub fences: Option<Fences>,
+    pub(crate) fences: Option<Fences>,
     /// Slots whose owners are copying their keys here.
-    pub imports: Imports,
+    pub(crate) imports: Imports,
     /// The nodes that want to join, while this coordinator is the authority. A worker connects to them. `None` if
     /// nobody does: on nodes, and in simulations.
-    pub ports: watch::Sender<Option<Ports>>,
+    pub(crate) ports: watch::Sender<Option<Ports>>,
     /// The slot table that the workers route by. Those of a node only pass on messages, without announcing tables, so
     /// its epoch is 0 there.
-    pub routes: watch::Sender<Arc<SlotTable>>,
+    pub(crate) routes: watch::Sender<Arc<SlotTable>>,
     /// The source of CLUSTER and `LARDER CLUSTER`.
     pub(crate) views: watch::Sender<Arc<View>>,
     /// Whether this member serves, as last determined by its membership.
-    pub service: watch::Sender<Service>,
+    pub(crate) service: watch::Sender<Service>,
     /// The connected members.
-    pub contacts: watch::Sender<Vec<Contact>>,
+    pub(crate) contacts: watch::Sender<Vec<Contact>>,
     /// The protocol versions used with them.
-    pub spoken: watch::Sender<NegotiatedVersions>,
+    pub(crate) spoken: watch::Sender<NegotiatedVersions>,
     /// The nodes that were asked to leave here. Locked before `view` is read, so that none is missing in both.
-    pub leavers: Mutex<Leavers>,
+    pub(crate) leavers: Mutex<Leavers>,
     /// The stop of the whole cluster.
     pub(crate) stop: stop::Handle,
     /// What the authority advises about the feature level.
@@ -144,7 +144,7 @@ pub struct ClusterHandle {
 impl ClusterHandle {
     /// Creates the interface of a node with this many workers, or of a coordinator with `None`. Also returns the queue
     /// of its orders.
-    pub fn new(
+    pub(crate) fn new(
         id: NodeId,
         address: String,
         secret: Secret,
@@ -218,7 +218,7 @@ impl ClusterHandle {
     }
 
     /// Returns whether this node has a slot, whether or not it may serve it just now. False on coordinators.
-    pub fn has_slot(&self, slot: u16) -> bool {
+    pub(crate) fn has_slot(&self, slot: u16) -> bool {
         self.fences.as_ref().is_some_and(|fences| fences.current().slots().has(slot))
     }
 
@@ -229,12 +229,12 @@ impl ClusterHandle {
     }
 
     /// Returns whether this node holds a lease now. False on coordinators.
-    pub fn has_lease(&self) -> bool {
+    pub(crate) fn has_lease(&self) -> bool {
         self.fences.as_ref().is_some_and(|fences| fences.current().holds(now_ms()))
     }
 
     /// Returns whether this member serves now, and if not, why, and how many slots have to move.
-    pub fn service_report(&self) -> ClusterReport {
+    pub(crate) fn service_report(&self) -> ClusterReport {
         let (mut service, now) = (self.service.borrow().clone(), now_ms());
         if let Some(fences) = &self.fences {
             // The lease may have ended since the membership last checked.
@@ -424,36 +424,36 @@ impl ClusterHandle {
     }
 
     /// Sends an order to the membership. Returns false if the queue is full.
-    pub fn order(&self, order: Order) -> bool {
+    pub(crate) fn order(&self, order: Order) -> bool {
         self.orders.try_send(order).is_ok()
     }
 
     /// Records the table by which later requests of a coordinator's link are routed.
-    pub fn announce(&self, client: u64, epoch: Epoch) {
+    pub(crate) fn announce(&self, client: u64, epoch: Epoch) {
         if self.links.announce(client, epoch) {
             self.order(Order::Linked(epoch));
         }
     }
 
     /// Returns the table that a coordinator's link has announced.
-    pub fn announced(&self, client: u64) -> Option<Epoch> {
+    pub(crate) fn announced(&self, client: u64) -> Option<Epoch> {
         self.links.announced(client)
     }
 
     /// Removes a closed connection.
-    pub fn forget(&self, client: u64) {
+    pub(crate) fn forget(&self, client: u64) {
         self.links.forget(client);
     }
 
     /// Records whether this coordinator can connect to a node that wants to join.
-    pub fn note_port(&self, id: NodeId, address: &str, port: Port) {
+    pub(crate) fn note_port(&self, id: NodeId, address: &str, port: Port) {
         self.ports.send_if_modified(|ports| {
             ports.as_mut().is_some_and(|ports| ports.note(id, address, port))
         });
     }
 
     /// Records why a coordinator's links cannot connect to a node, or `None` when they can, or are not needed any more.
-    pub fn note_failure(&self, id: NodeId, address: &str, reason: Option<Arc<str>>) {
+    pub(crate) fn note_failure(&self, id: NodeId, address: &str, reason: Option<Arc<str>>) {
         let (node, mut failures) = ((id, address.to_owned()), self.failures.lock());
         match reason {
             Some(reason) => failures.insert(node, reason),
@@ -463,7 +463,7 @@ impl ClusterHandle {
 
     /// Returns the nodes with slots that are up according to the authority, but to which this coordinator cannot
     /// connect.
-    pub fn unreachable(&self) -> Vec<Unreachable> {
+    pub(crate) fn unreachable(&self) -> Vec<Unreachable> {
         let failures = self.failures.lock().clone();
         if failures.is_empty() {
             return Vec::new();
@@ -481,7 +481,7 @@ impl ClusterHandle {
 
     /// Waits until the links of all coordinators have announced this table or a later one. After that, no request
     /// arrives that was routed by an older one.
-    pub async fn all_links_at(&self, epoch: Epoch) {
+    pub(crate) async fn all_links_at(&self, epoch: Epoch) {
         self.links.all_at(epoch).await;
     }
 }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// An action for the driver of the node. Actions are executed in order.
 #[derive(Debug)]
-pub enum Action {
+pub(crate) enum Action {
     /// Send this heartbeat to every coordinator.
     Send(Heartbeat),
     /// Copy the keys of these slots, and of no others, to their next owners, as the node will lose them. Report
@@ -44,22 +44,22 @@ pub enum Action {
 
 /// The identity of a member.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub(crate) struct Identity {
     /// Its identifier.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// Increases with every start of the process.
-    pub incarnation: u64,
+    pub(crate) incarnation: u64,
     /// Where it listens for RESP, as `host:port`.
-    pub address: String,
+    pub(crate) address: String,
 }
 
 /// Returns the memory that a node offers. A node without a limit offers as much as one with 1 GB.
-pub fn capacity(maxmemory: u64) -> u64 {
+pub(crate) fn capacity(maxmemory: u64) -> u64 {
     if maxmemory == 0 { 1 << 30 } else { maxmemory }
 }
 
 /// The state of a node. All times are by its own clock.
-pub struct Lease {
+pub(crate) struct Lease {
     identity: Identity,
     capacity: u64,
     rules: Rules,
@@ -93,7 +93,7 @@ pub struct Lease {
 
 impl Lease {
     /// Creates the state of a node that has just started with an empty store. It serves nothing yet.
-    pub fn new(identity: Identity, capacity: u64, now_ms: u64) -> Self {
+    pub(crate) fn new(identity: Identity, capacity: u64, now_ms: u64) -> Self {
         Self::with_rules(identity, capacity, now_ms, Rules::ALL)
     }
 
@@ -133,7 +133,7 @@ impl Lease {
     }
 
     /// Returns the last published fence.
-    pub fn fence(&self) -> &Arc<Fence> {
+    pub(crate) fn fence(&self) -> &Arc<Fence> {
         &self.fence
     }
 
@@ -143,12 +143,12 @@ impl Lease {
     }
 
     /// Returns when to call [`Lease::tick`] next. Any other call may bring that time forward.
-    pub fn next_ms(&self) -> u64 {
+    pub(crate) fn next_ms(&self) -> u64 {
         self.next_ms
     }
 
     /// Sends a heartbeat if one is due.
-    pub fn tick(&mut self, now_ms: u64) -> Vec<Action> {
+    pub(crate) fn tick(&mut self, now_ms: u64) -> Vec<Action> {
         if now_ms < self.next_ms {
             return Vec::new();
         }
@@ -179,13 +179,13 @@ impl Lease {
 
     /// Returns whether it must not accept another authority: it has a table, and holds a lease. An authority that has
     /// no table yet binds nobody.
-    pub fn is_bound(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_bound(&self, now_ms: u64) -> bool {
         self.table.epoch > 0 && self.fence.holds(now_ms)
     }
 
     /// Returns the slots for which the node must refuse copies: its own ones, and all until it has a table. An earlier
     /// process may have served any of them, while their last owner still repeats its handover with a valid ticket.
-    pub fn closed_to_imports(&self) -> Vec<Range<u16>> {
+    pub(crate) fn closed_to_imports(&self) -> Vec<Range<u16>> {
         let is_standby =
             self.promotion.is_some() || self.table.stream_to(self.identity.id).is_some();
         let all = (self.table.epoch == 0 || is_standby).then_some(0..SLOTS as u16);
@@ -193,7 +193,7 @@ impl Lease {
     }
 
     /// Handles the news that the authority has a table of this epoch, or another change.
-    pub fn news(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
+    pub(crate) fn news(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
         // Without a table, the node may still join another cluster than that of the sender.
         if self.table.epoch > 0 {
             self.seen = self.seen.max(epoch);
@@ -202,39 +202,39 @@ impl Lease {
     }
 
     /// Handles a coordinator's link that announces a table of this epoch.
-    pub fn linked(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
+    pub(crate) fn linked(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
         // The coordinator may be of another cluster, which had a node here. So the authority is asked, but not told.
         if epoch > self.table.epoch { self.heartbeat_soon(now_ms) } else { Vec::new() }
     }
 
     /// Changes the memory that the node offers.
-    pub fn resize(&mut self, now_ms: u64, capacity: u64) -> Vec<Action> {
+    pub(crate) fn resize(&mut self, now_ms: u64, capacity: u64) -> Vec<Action> {
         let is_same = std::mem::replace(&mut self.capacity, capacity) == capacity;
         if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
     }
 
     /// Records whether keys of lost slots are still being removed.
-    pub fn set_sweeping(&mut self, now_ms: u64, sweeping: bool) -> Vec<Action> {
+    pub(crate) fn set_sweeping(&mut self, now_ms: u64, sweeping: bool) -> Vec<Action> {
         let is_same = std::mem::replace(&mut self.sweeping, sweeping) == sweeping;
         if is_same { Vec::new() } else { self.heartbeat_soon(now_ms) }
     }
 
     /// Records the progress of copying keys. Sends a heartbeat soon if the set of copied slots or of lost ones has
     /// changed.
-    pub fn set_copied(&mut self, now_ms: u64, copied: Copied) -> Vec<Action> {
+    pub(crate) fn set_copied(&mut self, now_ms: u64, copied: Copied) -> Vec<Action> {
         let is_news = (&copied.slots, copied.lost) != (&self.copied.slots, self.copied.lost);
         self.copied = copied;
         if is_news { self.heartbeat_soon(now_ms) } else { Vec::new() }
     }
 
     /// Requests that the node's slots be given to others; [`Action::Left`] follows.
-    pub fn leave(&mut self, now_ms: u64) -> Vec<Action> {
+    pub(crate) fn leave(&mut self, now_ms: u64) -> Vec<Action> {
         self.leaving = true;
         self.heartbeat_soon(now_ms)
     }
 
     /// Handles the authority's answer to a heartbeat.
-    pub fn grant(&mut self, now_ms: u64, grant: &Grant) -> Vec<Action> {
+    pub(crate) fn grant(&mut self, now_ms: u64, grant: &Grant) -> Vec<Action> {
         // The node has sent no heartbeat later than now.
         let is_mine = grant.incarnation == self.identity.incarnation && grant.sent_ms <= now_ms;
         let start_ms = if self.rules.from_send { grant.sent_ms } else { now_ms };
@@ -272,7 +272,7 @@ impl Lease {
     /// Reports that no request from before [`Action::Settle`] is in flight, and that its slots are empty. If the node
     /// has gained slots, the fence with them is published first, and another [`Action::Settle`] follows: coordinators
     /// send requests for these slots as soon as a heartbeat names the table.
-    pub fn settled(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
+    pub(crate) fn settled(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
         if epoch != self.table.epoch || epoch == self.settled {
             return Vec::new();
         }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Whether a coordinator can connect to a node's port for clients.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Port {
+pub(crate) enum Port {
     /// Unknown: no attempt has succeeded or failed yet.
     Untried,
     /// It can.
@@ -21,12 +21,12 @@ pub enum Port {
 
 /// The nodes that want to join, with their client addresses.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Ports(BTreeMap<NodeId, (String, Port)>);
+pub(crate) struct Ports(BTreeMap<NodeId, (String, Port)>);
 
 impl Ports {
     /// Replaces the nodes. What is known about those that remain at their addresses is kept. Returns whether anything
     /// has changed.
-    pub fn set_nodes(&mut self, nodes: Vec<(NodeId, String)>) -> bool {
+    pub(crate) fn set_nodes(&mut self, nodes: Vec<(NodeId, String)>) -> bool {
         let mut last = std::mem::take(&mut self.0);
         let count = last.len();
         let mut has_new = false;
@@ -39,17 +39,17 @@ impl Ports {
     }
 
     /// Returns the nodes and their client addresses.
-    pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &str)> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = (NodeId, &str)> {
         self.0.iter().map(|(&id, (address, _))| (id, &**address))
     }
 
     /// Returns whether an attempt to connect to a node has ended since it was added.
-    pub fn is_known(&self, id: NodeId, address: &str) -> bool {
+    pub(crate) fn is_known(&self, id: NodeId, address: &str) -> bool {
         *self.get(id, address) != Port::Untried
     }
 
     /// Records the result of an attempt to connect. Returns whether that is news.
-    pub fn note(&mut self, id: NodeId, address: &str, port: Port) -> bool {
+    pub(crate) fn note(&mut self, id: NodeId, address: &str, port: Port) -> bool {
         match self.0.get_mut(&id).filter(|(known, _)| known == address) {
             Some((_, last)) => std::mem::replace(last, port.clone()) != port,
             None => false,

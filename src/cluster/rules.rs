@@ -3,34 +3,34 @@
 use super::SLOTS;
 
 /// Duration of a lease, from when the node sent the heartbeat that it answers, by the node's clock.
-pub const LEASE_MS: u64 = 1500;
+pub(crate) const LEASE_MS: u64 = 1500;
 /// How much longer than the lease the authority waits, by its own clock, before it considers the lease expired. This
 /// allows clocks to differ in rate by 13 %; quartz clocks differ by 0.01 %.
-pub const MARGIN_MS: u64 = 200;
+pub(crate) const MARGIN_MS: u64 = 200;
 /// Interval between heartbeats of a member.
-pub const HEARTBEAT_MS: u64 = 500;
+pub(crate) const HEARTBEAT_MS: u64 = 500;
 /// Minimum interval between heartbeats that are sent early.
-pub const HEARTBEAT_GAP_MS: u64 = 5;
+pub(crate) const HEARTBEAT_GAP_MS: u64 = 5;
 /// A member that is silent for this long is considered frozen or cut off.
-pub const SILENT_MS: u64 = 1500;
+pub(crate) const SILENT_MS: u64 = 1500;
 /// Requests wait this long at most for a new leader, after the last grant of the old one has expired.
 pub(crate) const ELECTION_MAX_MS: u64 = 4000;
 /// How long requests wait for a takeover. An election may have to precede it.
 pub(crate) const TAKEOVER_MAX_MS: u64 = 6000;
 /// Interval between ticks of the authority.
-pub const TICK_MS: u64 = 50;
+pub(crate) const TICK_MS: u64 = 50;
 /// The same while the cluster is stable. Waking up is most of what an idle coordinator costs.
-pub const IDLE_TICK_MS: u64 = 200;
+pub(crate) const IDLE_TICK_MS: u64 = 200;
 /// A member that did nothing for this long, by its own clock, was paused: its process was stopped, or its machine was
 /// suspended or is overloaded. It does not hold that time against others.
-pub const STALL_MS: u64 = 500;
+pub(crate) const STALL_MS: u64 = 500;
 /// Time for others to reconnect and to send heartbeats after a start of the authority, or after a pause in which leases
 /// ended. Until then no member is considered lost, and no slot moves.
 pub(super) const RETURN_MS: u64 = LEASE_MS + MARGIN_MS;
 /// Joins and changes of capacity enter the table after this long without another one, ...
-pub const DEBOUNCE_MS: u64 = 1000;
+pub(crate) const DEBOUNCE_MS: u64 = 1000;
 /// ... or this long after the first one.
-pub const DEBOUNCE_MAX_MS: u64 = 2000;
+pub(crate) const DEBOUNCE_MAX_MS: u64 = 2000;
 /// If no node would remain, those that ask to leave wait this long for one that has been started, but not heard yet. It
 /// is shorter than [`HEARTBEAT_MS`], so the last node may go with its next heartbeat.
 pub(super) const LAST_NODE_MS: u64 = 400;
@@ -39,13 +39,13 @@ pub(super) const RETRY_MIN_MS: u64 = 100;
 pub(super) const RETRY_MAX_MS: u64 = 2000;
 /// Minimum interval between steps in which slots of live members move. Copied slots also wait this long at most for those
 /// of other members, to move in the same step.
-pub const STEP_MS: u64 = 100;
+pub(crate) const STEP_MS: u64 = 100;
 /// Minimum time between assigning slots that had no owner and the next step. Requests for keys of many slots wait until
 /// all of these slots have owners.
 pub(super) const REST_MS: u64 = 50;
 /// Default number of slots per step: all that are copied. A step takes about as long for many slots as for one, and
 /// clients that use these slots wait in each step.
-pub const STEP_SLOTS: u16 = SLOTS as u16;
+pub(crate) const STEP_SLOTS: u16 = SLOTS as u16;
 /// Slots are taken from an owner that makes no progress with copying them for this long. Scripts can keep the next
 /// owner from replying for some seconds.
 pub(super) const COPY_STALL_MS: u64 = 6000;
@@ -54,9 +54,9 @@ pub(super) const PROBE_AFTER_MS: u64 = 100;
 /// Interval between heartbeats of a node that was told to stop.
 pub(super) const ENDING_MS: u64 = 100;
 /// Processes that are not members and have been silent for this long are forgotten.
-pub const FORGET_MS: u64 = 60_000;
+pub(crate) const FORGET_MS: u64 = 60_000;
 /// Maximum number of members that an authority knows. Heartbeats of others are ignored.
-pub const PEERS_MAX: usize = 2000;
+pub(crate) const PEERS_MAX: usize = 2000;
 
 /// The rules that prevent stale reads and lost keys, see [`super`]. All of them apply, unless a test removes one.
 #[derive(Clone, Copy, Debug)]
@@ -161,7 +161,7 @@ impl Rules {
 
 /// The rules that keep a group of coordinators safe. `membership/simulation.rs` shows what each of them prevents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupRule {
+pub(crate) enum GroupRule {
     /// A leader grants leases only after a majority has confirmed its leadership.
     Confirm,
     /// A confirmation counts only for heartbeats that arrived before it began.
@@ -187,7 +187,7 @@ pub enum GroupRule {
 /// Returns whether a rule applies. Only tests remove one.
 #[cfg(not(test))]
 #[inline]
-pub fn holds(_: GroupRule) -> bool {
+pub(crate) fn holds(_: GroupRule) -> bool {
     true
 }
 
@@ -198,7 +198,7 @@ thread_local! {
 
 /// Returns whether a rule applies.
 #[cfg(test)]
-pub fn holds(rule: GroupRule) -> bool {
+pub(crate) fn holds(rule: GroupRule) -> bool {
     TAKEN_OUT.get() != Some(rule)
 }
 

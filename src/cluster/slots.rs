@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use std::ops::RangeInclusive;
 
 /// Maximum number of nodes in a cluster, so that a cursor can name one.
-pub const NODES_MAX: usize = 1000;
+pub(crate) const NODES_MAX: usize = 1000;
 
 /// Nobody may serve the slot now, but it will have an owner soon.
 const UNASSIGNED: u16 = u16::MAX;
@@ -18,7 +18,7 @@ const NOBODY: u16 = u16::MAX - 1;
 
 /// The destination of requests for a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Owner {
+pub(crate) enum Owner {
     /// The node at this position of the table.
     Node(usize),
     /// None yet, for some milliseconds.
@@ -29,18 +29,18 @@ pub enum Owner {
 
 /// A node that a coordinator routes to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Node {
+pub(crate) struct Node {
     /// Its identifier, in a cluster.
-    pub id: Option<NodeId>,
+    pub(crate) id: Option<NodeId>,
     /// Its number, constant while it is a member, and below [`NODES_MAX`].
-    pub number: u16,
+    pub(crate) number: u16,
     /// It is known to be unavailable.
-    pub is_down: bool,
+    pub(crate) is_down: bool,
 }
 
 /// The slot table that a coordinator's workers use. Positions are indexes of nodes in this table only.
 #[derive(PartialEq)]
-pub struct SlotTable {
+pub(crate) struct SlotTable {
     epoch: Epoch,
     addresses: Vec<String>,
     nodes: Vec<Node>,
@@ -83,7 +83,7 @@ impl SlotTable {
     ///
     /// # Errors
     /// There are no nodes, too many, or one is named twice. The error says which.
-    pub fn even(mut nodes: Vec<String>) -> Result<Self, String> {
+    pub(crate) fn even(mut nodes: Vec<String>) -> Result<Self, String> {
         nodes.sort();
         if let Some(twice) = nodes.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(format!("the node {} is named twice", twice[0]));
@@ -108,7 +108,7 @@ impl SlotTable {
     }
 
     /// Returns the slots of a node in a fixed list, given by its address.
-    pub fn slots_of(&self, address: &str) -> Option<RangeInclusive<u16>> {
+    pub(crate) fn slots_of(&self, address: &str) -> Option<RangeInclusive<u16>> {
         let index = self.addresses.iter().position(|known| known == address)?;
         let is_own = |owner: &u16| usize::from(*owner) == index;
         let first = self.owners.iter().position(is_own)?;
@@ -117,12 +117,12 @@ impl SlotTable {
     }
 
     /// Creates the table of a cluster without nodes.
-    pub fn nothing() -> Self {
+    pub(crate) fn nothing() -> Self {
         Self::without_nodes(NOBODY)
     }
 
     /// Creates the table of a coordinator that has just started. Requests wait for the cluster's table.
-    pub fn awaited() -> Self {
+    pub(crate) fn awaited() -> Self {
         Self::without_nodes(UNASSIGNED)
     }
 
@@ -139,12 +139,12 @@ impl SlotTable {
     }
 
     /// Returns whether the cluster's table is still unknown, but expected soon.
-    pub fn is_awaited(&self) -> bool {
+    pub(crate) fn is_awaited(&self) -> bool {
         self.nodes.is_empty() && self.owner(0) == Owner::Unassigned
     }
 
     /// Returns whether this is the table of a fixed list of nodes.
-    pub fn is_fixed_list(&self) -> bool {
+    pub(crate) fn is_fixed_list(&self) -> bool {
         self.nodes.first().is_some_and(|node| node.id.is_none())
     }
 
@@ -160,7 +160,7 @@ impl SlotTable {
     }
 
     /// Returns whether any slot is between two owners.
-    pub fn has_unassigned(&self) -> bool {
+    pub(crate) fn has_unassigned(&self) -> bool {
         self.owners.contains(&UNASSIGNED)
     }
 
@@ -263,37 +263,27 @@ impl SlotTable {
     }
 
     /// Returns whether a slot has left the owner that it had in an `older` table, even if it is back.
-    pub fn has_moved(&self, slot: u16, older: &SlotTable) -> bool {
+    pub(crate) fn has_moved(&self, slot: u16, older: &SlotTable) -> bool {
         self.moves_since(older).has_moved(slot)
     }
 
-    /// Returns whether any slot has got an owner since an `older` table.
-    pub fn has_new_owners(&self, older: &SlotTable) -> bool {
-        self.moves_since(older).has_new_owners()
-    }
-
-    /// Returns whether a slot may have had an owner that neither this table nor an `older` one shows.
-    pub fn hides_moves(&self, older: &SlotTable) -> bool {
-        self.moves_since(older).are_hidden()
-    }
-
     /// Returns the epoch of the cluster's table; 0 for a fixed list.
-    pub fn epoch(&self) -> Epoch {
+    pub(crate) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
     /// Returns the addresses of the nodes, by position.
-    pub fn nodes(&self) -> &[String] {
+    pub(crate) fn nodes(&self) -> &[String] {
         &self.addresses
     }
 
     /// Returns the node at a position.
-    pub fn node(&self, index: usize) -> &Node {
+    pub(crate) fn node(&self, index: usize) -> &Node {
         &self.nodes[index]
     }
 
     /// Returns the owner of a slot.
-    pub fn owner(&self, slot: u16) -> Owner {
+    pub(crate) fn owner(&self, slot: u16) -> Owner {
         match self.owners[usize::from(slot)] {
             UNASSIGNED => Owner::Unassigned,
             NOBODY => Owner::Nobody,
@@ -302,7 +292,7 @@ impl SlotTable {
     }
 
     /// Returns 16 hexadecimal digits that identify the table of a fixed list.
-    pub fn fingerprint(&self) -> String {
+    pub(crate) fn fingerprint(&self) -> String {
         let digest = Sha256::digest(self.addresses.join(" ").as_bytes());
         data_encoding::HEXLOWER.encode(&digest[..8])
     }

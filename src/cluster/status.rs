@@ -23,7 +23,7 @@ use warnings::Warning;
 /// The state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum MemberState {
+pub(crate) enum MemberState {
     /// It sends heartbeats and, if it is a node, holds a lease.
     Up,
     /// A node that is not in the table yet.
@@ -40,54 +40,54 @@ pub enum MemberState {
 
 /// A member as seen by the authority.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct MemberStatus {
+pub(crate) struct MemberStatus {
     /// Its identifier.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// Node or coordinator.
-    pub role: Role,
+    pub(crate) role: Role,
     /// Where it listens for RESP.
-    pub address: String,
+    pub(crate) address: String,
     /// Whether it is the authority.
-    pub is_authority: bool,
+    pub(crate) is_authority: bool,
     /// Its state.
-    pub state: MemberState,
+    pub(crate) state: MemberState,
     /// The epoch of the table that it uses.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The memory that it offers, in bytes.
-    pub capacity: u64,
+    pub(crate) capacity: u64,
     /// The number of slots that it owns.
-    pub slots: u16,
+    pub(crate) slots: u16,
     /// Milliseconds since its last heartbeat. `None` if there was none since the authority started.
-    pub heard_ms: Option<u64>,
+    pub(crate) heard_ms: Option<u64>,
     /// Milliseconds until its lease has certainly expired; 0 if it has none.
-    pub lease_ms: u64,
+    pub(crate) lease_ms: u64,
     /// Whether its connection is open.
-    pub is_connected: bool,
+    pub(crate) is_connected: bool,
     /// Whether it has asked to leave.
-    pub is_leaving: bool,
+    pub(crate) is_leaving: bool,
     /// The percentage copied of the keys that will move to other nodes. `None` if none will.
     #[serde(default)]
-    pub copied_percent: Option<u8>,
+    pub(crate) copied_percent: Option<u8>,
     /// Why slots that should move cannot: copying their keys fails.
     #[serde(default)]
-    pub copy_failure: Option<String>,
+    pub(crate) copy_failure: Option<String>,
     /// The number of slots that it has lost without their keys since it started.
     #[serde(default)]
-    pub lost_slots: u32,
+    pub(crate) lost_slots: u32,
     /// The number of slots that a node will own after all moves. `None` for coordinators.
     #[serde(default)]
-    pub share: Option<u16>,
+    pub(crate) share: Option<u16>,
     /// Why a node cannot join: the last error when the authority tried to connect to its port for clients.
     #[serde(default)]
-    pub closed_port: Option<String>,
+    pub(crate) closed_port: Option<String>,
     /// Whether it is a coordinator without a data directory that it can use.
     #[serde(default)]
-    pub cannot_vote: bool,
+    pub(crate) cannot_vote: bool,
 }
 
 impl MemberStatus {
     /// Explains why it gets no slots, if the authority cannot connect to it.
-    pub fn join_problem(&self) -> Option<String> {
+    pub(crate) fn join_problem(&self) -> Option<String> {
         let reason = self.closed_port.as_ref().filter(|_| self.state == MemberState::Joining)?;
         Some(format!(
             "the node at {} gets no slots, because the leader cannot connect to it. {}",
@@ -97,69 +97,69 @@ impl MemberStatus {
     }
 
     /// Returns whether it is a node that cannot be reached.
-    pub fn is_down_node(&self) -> bool {
+    pub(crate) fn is_down_node(&self) -> bool {
         self.role == Role::Node && self.state == MemberState::Down
     }
 }
 
 /// The cluster as seen by the authority.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Status {
+pub(crate) struct Status {
     /// The age of this status in milliseconds.
-    pub age_ms: u64,
+    pub(crate) age_ms: u64,
     /// The current table.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// All known members, and recently lost nodes.
-    pub members: Vec<MemberStatus>,
+    pub(crate) members: Vec<MemberStatus>,
     /// The number of slots that were taken from their owners, which have not given them up yet.
-    pub releasing: u16,
+    pub(crate) releasing: u16,
     /// The number of slots without an owner.
-    pub unowned: u16,
+    pub(crate) unowned: u16,
     /// The number of slots that still have to be taken from their owners for all members to have their share.
     #[serde(default)]
-    pub planned: u16,
+    pub(crate) planned: u16,
     /// The number of nodes that are about to join. Those to which the authority cannot connect do not count.
-    pub joining: u16,
+    pub(crate) joining: u16,
     /// Milliseconds until the authority grants leases: after a start, it waits for older ones to expire.
-    pub starts_in_ms: u64,
+    pub(crate) starts_in_ms: u64,
     /// Why the authority has stopped deciding, if it has.
-    pub refused: Option<String>,
+    pub(crate) refused: Option<String>,
     /// Why the authority cannot write the slot table, if it cannot: until it can, nothing moves. With voters, why the
     /// coordinator that shows this status cannot use its log: the others still decide.
     #[serde(default)]
-    pub unwritable: Option<String>,
+    pub(crate) unwritable: Option<String>,
     /// The Raft group of the coordinators that decide.
     #[serde(default)]
-    pub group: Option<GroupStatus>,
+    pub(crate) group: Option<GroupStatus>,
 }
 
 impl Status {
     /// Returns what to do if too few voters are up to decide. They may have been lost a moment ago.
-    pub fn rescue(&self) -> Option<String> {
+    pub(crate) fn rescue(&self) -> Option<String> {
         self.group.as_ref()?.rescue()
     }
 
     /// Returns what is wrong with the cluster although requests may be served, a sentence each.
-    pub fn flaws(&self) -> Vec<String> {
+    pub(crate) fn flaws(&self) -> Vec<String> {
         let shut_out = self.members.iter().filter_map(MemberStatus::join_problem);
         self.rescue().into_iter().chain(self.write_problem()).chain(shut_out).collect()
     }
 
     /// Returns the percentage copied of the keys in slots that have to move, which is that of the slowest node. `None`
     /// if none has to, or no node has begun.
-    pub fn copied_percent(&self) -> Option<u8> {
+    pub(crate) fn copied_percent(&self) -> Option<u8> {
         let percents = self.members.iter().filter_map(|member| member.copied_percent);
         percents.min().filter(|_| self.planned > 0)
     }
 
     /// Returns why nobody can decide on a new table, so that no slot moves.
-    pub fn obstacle(&self) -> Option<String> {
+    pub(crate) fn obstacle(&self) -> Option<String> {
         let unwritable = self.unwritable.clone().filter(|_| !self.has_voters());
         self.rescue().or_else(|| self.refused.clone()).or(unwritable)
     }
 
     /// Returns what it means that a directory cannot be written, if so.
-    pub fn write_problem(&self) -> Option<String> {
+    pub(crate) fn write_problem(&self) -> Option<String> {
         let error = self.unwritable.as_ref()?;
         let what = if self.has_voters() {
             "this coordinator cannot use its data directory, so it does not vote"
@@ -177,7 +177,7 @@ impl Status {
 
     /// Returns this status as it is `by_ms` later, as far as it still holds. The member `own` shows it.
     #[must_use]
-    pub fn aged(&self, by_ms: u64, own: NodeId) -> Status {
+    pub(crate) fn aged(&self, by_ms: u64, own: NodeId) -> Status {
         let mut status = self.clone();
         status.age_ms += by_ms;
         status.starts_in_ms = status.starts_in_ms.saturating_sub(by_ms);

@@ -10,7 +10,7 @@ pub(super) mod placement;
 pub(super) mod runs;
 
 use annex::Annex;
-pub use member::{Epoch, Member, NodeId};
+pub(crate) use member::{Epoch, Member, NodeId};
 use runs::SlotRuns;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ use std::str::FromStr;
 /// are refused, even if they have the same key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct ClusterId(pub u64);
+pub(crate) struct ClusterId(pub(crate) u64);
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -56,32 +56,32 @@ impl From<ClusterId> for String {
 
 /// A node that a table has removed because it had failed, and not at its own request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Loss {
+pub(crate) struct Loss {
     /// Its identifier.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// Where it listened for RESP.
-    pub address: String,
+    pub(crate) address: String,
     /// The number of its slots.
-    pub slots: usize,
+    pub(crate) slots: usize,
     /// The epoch of that table.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
 }
 
 /// The state of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Slot {
+pub(crate) struct Slot {
     /// The number of the member that may serve it. `None` if it is between two owners, or if there is no member.
-    pub owner: Option<u16>,
+    pub(crate) owner: Option<u16>,
     /// The epoch in which it entered this state.
-    pub since: Epoch,
+    pub(crate) since: Epoch,
     /// The `since` of the previous state. An unbroken chain shows that no other member has owned the slot meanwhile.
     /// Then its next owner may keep the keys that the last one has copied to it. 0 if unknown, as in tables of earlier
     /// releases.
     #[serde(default)]
-    pub after: Epoch,
+    pub(crate) after: Epoch,
     /// While the slot has no owner: its next owner, which has copies of its keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<u16>,
+    pub(crate) next: Option<u16>,
 }
 
 /// Which member owns which slot.
@@ -120,7 +120,7 @@ impl Default for Table {
 
 /// The difference between the table of `epoch` and any table from `base` on. With base 0, the whole table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Update {
+pub(crate) struct Update {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster: Option<ClusterId>,
     base: Epoch,
@@ -135,7 +135,8 @@ pub struct Update {
 
 impl Update {
     /// Returns the epoch of the resulting table.
-    pub fn epoch(&self) -> Epoch {
+    #[cfg(test)]
+    pub(crate) fn epoch(&self) -> Epoch {
         self.epoch
     }
 

@@ -8,33 +8,33 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The number of voters, as soon as there are enough coordinators.
-pub const VOTERS: usize = 3;
+pub(crate) const VOTERS: usize = 3;
 /// The most voters that operators can ask for.
-pub const VOTERS_MAX: usize = 5;
+pub(crate) const VOTERS_MAX: usize = 5;
 /// A leader tries for this long to carry out the order of an operator.
-pub const ORDER_MS: u64 = 15_000;
+pub(crate) const ORDER_MS: u64 = 15_000;
 
 /// The id of a coordinator's log. A coordinator that lost its log, or has an outdated copy, starts a new log with a new id: it
 /// could not keep the promises that it made with the old one.
-pub type VoterId = u64;
+pub(crate) type VoterId = u64;
 
 /// The progress of a voter's log. It never goes back, so a voter that reports less than before has an outdated copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
+pub(crate) struct Mark {
     /// The last vote: term and candidate.
-    pub vote: (u64, VoterId),
+    pub(crate) vote: (u64, VoterId),
     /// The last entry: term, leader, and index + 1.
-    pub entry: (u64, VoterId, u64),
+    pub(crate) entry: (u64, VoterId, u64),
 }
 
 impl Mark {
     /// Whether `known` is ahead of this.
-    pub fn is_behind(&self, known: &Mark) -> bool {
+    pub(crate) fn is_behind(&self, known: &Mark) -> bool {
         self.vote < known.vote || self.entry < known.entry
     }
 
     /// Keeps the greater of each.
-    pub fn note(&mut self, other: &Mark) {
+    pub(crate) fn note(&mut self, other: &Mark) {
         self.vote = self.vote.max(other.vote);
         self.entry = self.entry.max(other.entry);
     }
@@ -42,77 +42,77 @@ impl Mark {
 
 /// What a coordinator with a data directory reports about its log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Voter {
+pub(crate) struct Voter {
     /// The id of the log.
-    pub id: VoterId,
+    pub(crate) id: VoterId,
     /// The group that it belongs to; 0 for none.
-    pub group: u64,
+    pub(crate) group: u64,
     /// Its progress.
-    pub mark: Mark,
+    pub(crate) mark: Mark,
     /// An operator has removed it from the voters since it was started. It reports that itself, so that every leader
     /// knows.
     #[serde(default)]
-    pub is_removed: bool,
+    pub(crate) is_removed: bool,
 }
 
 /// A member of the Raft group: a voter, or a learner that is to become one.
 #[derive(Clone, Debug, PartialEq)]
-pub struct RaftMember {
+pub(crate) struct RaftMember {
     /// The id of its log.
-    pub id: VoterId,
+    pub(crate) id: VoterId,
     /// The coordinator.
-    pub member: NodeId,
+    pub(crate) member: NodeId,
     /// Where it listens for RESP.
-    pub address: String,
+    pub(crate) address: String,
     /// Whether it votes.
-    pub is_voter: bool,
+    pub(crate) is_voter: bool,
     /// How many entries it is behind the leader, if known.
-    pub lag: Option<u64>,
+    pub(crate) lag: Option<u64>,
 }
 
 /// A coordinator that can be a voter, as the leader sees it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     /// The id of its log.
-    pub id: VoterId,
+    pub(crate) id: VoterId,
     /// Its name.
-    pub member: NodeId,
+    pub(crate) member: NodeId,
     /// Where it listens for RESP.
-    pub address: String,
+    pub(crate) address: String,
     /// Whether its heartbeats arrive, and have for a moment.
-    pub is_up: bool,
+    pub(crate) is_up: bool,
     /// It is shutting down.
-    pub is_leaving: bool,
+    pub(crate) is_leaving: bool,
     /// It reports that an operator has removed it from the voters.
-    pub is_removed: bool,
+    pub(crate) is_removed: bool,
 }
 
 /// A request of an operator to the leader.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct VoterOrder {
+pub(crate) struct VoterOrder {
     /// Make these coordinators voters: one replaces a voter that is down, two make five voters of three.
-    pub added: Vec<NodeId>,
+    pub(crate) added: Vec<NodeId>,
     /// Remove this voter.
-    pub removed: Option<NodeId>,
+    pub(crate) removed: Option<NodeId>,
     /// Make this voter the leader.
-    pub promoted: Option<NodeId>,
+    pub(crate) promoted: Option<NodeId>,
 }
 
 /// What operators asked for and is not done yet.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct PendingOrders {
+pub(crate) struct PendingOrders {
     /// Coordinators to make voters.
-    pub added: Vec<NodeId>,
+    pub(crate) added: Vec<NodeId>,
     /// Voters to remove.
-    pub removed: BTreeSet<NodeId>,
+    pub(crate) removed: BTreeSet<NodeId>,
     /// When they are given up. Much later, they would meet another situation than the one that the operator saw.
-    pub until_ms: u64,
+    pub(crate) until_ms: u64,
 }
 
 impl PendingOrders {
     /// Records an order.
-    pub fn note(&mut self, now_ms: u64, order: &VoterOrder) {
+    pub(crate) fn note(&mut self, now_ms: u64, order: &VoterOrder) {
         if !order.added.is_empty() {
             self.removed.retain(|id| !order.added.contains(id));
             self.added.clone_from(&order.added);
@@ -126,7 +126,7 @@ impl PendingOrders {
 
     /// Forgets what is done. A removed voter that is up is remembered until it reports that it was removed, since it would
     /// become one again at once. One that was down may be needed when it is back.
-    pub fn forget_done(&mut self, raft_members: &[RaftMember], candidates: &[Candidate]) {
+    pub(crate) fn forget_done(&mut self, raft_members: &[RaftMember], candidates: &[Candidate]) {
         let votes = |id: NodeId| {
             raft_members.iter().any(|raft_member| raft_member.is_voter && raft_member.member == id)
         };
@@ -151,12 +151,12 @@ impl PendingOrders {
     }
 
     /// Returns the coordinators that are up, and that an operator does not want to vote.
-    pub fn excluded<'a>(&self, candidates: &'a [Candidate]) -> Vec<&'a Candidate> {
+    pub(crate) fn excluded<'a>(&self, candidates: &'a [Candidate]) -> Vec<&'a Candidate> {
         candidates.iter().filter(|one| one.is_up && self.excludes(one)).collect()
     }
 
     /// Returns what to do if there are too few voters only because an operator has removed some that are up.
-    pub fn advice(&self, voters: usize, candidates: &[Candidate]) -> Option<String> {
+    pub(crate) fn advice(&self, voters: usize, candidates: &[Candidate]) -> Option<String> {
         let excluded = self.excluded(candidates);
         let usable = candidates.iter().filter(|one| one.is_up).count() - excluded.len();
         let needed = excluded.get(..VOTERS.saturating_sub(usable.max(voters)))?;
@@ -177,7 +177,7 @@ impl PendingOrders {
 
 /// A change of the group's membership.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Change {
+pub(crate) enum Change {
     /// Add a learner, which is to become a voter.
     Learn(VoterId),
     /// Remove a learner.
@@ -191,18 +191,9 @@ pub enum Change {
 /// A learner that is at most this far behind can become a voter.
 const LAG_MAX: u64 = 8;
 
-/// Returns the next change, if one is needed. `own` is the leader.
-pub fn next_change(
-    own: VoterId,
-    raft_members: &[RaftMember],
-    candidates: &[Candidate],
-    pending: &PendingOrders,
-) -> Option<Change> {
-    next_change_with(own, raft_members, candidates, pending, || None)
-}
-
-/// Does the same. If neither an operator nor a coordinator needs a change, `better` may name other voters.
-pub(crate) fn next_change_with(
+/// Returns the next change, if one is needed. `own` is the leader. If neither an operator nor a coordinator needs a change,
+/// `better` may name other voters.
+pub(crate) fn next_change(
     own: VoterId,
     raft_members: &[RaftMember],
     candidates: &[Candidate],
@@ -373,36 +364,36 @@ fn next_voters(
 
 /// A voter or learner, for operators.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct VoterStatus {
+pub(crate) struct VoterStatus {
     /// Its name.
-    pub member: NodeId,
+    pub(crate) member: NodeId,
     /// Where it listens for RESP.
-    pub address: String,
+    pub(crate) address: String,
     /// Whether it leads the group.
-    pub is_leader: bool,
+    pub(crate) is_leader: bool,
     /// Whether it is a voter, not a learner.
-    pub is_voter: bool,
+    pub(crate) is_voter: bool,
     /// Whether its heartbeats arrive, and it can use its log.
-    pub is_up: bool,
+    pub(crate) is_up: bool,
     /// It runs, but cannot use its log, for instance because the disk is full.
     #[serde(default)]
-    pub is_failing: bool,
+    pub(crate) is_failing: bool,
     /// How many entries it is behind the leader, if known.
-    pub lag: Option<u64>,
+    pub(crate) lag: Option<u64>,
 }
 
 /// The Raft group, for operators.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct GroupStatus {
+pub(crate) struct GroupStatus {
     /// The leader's term; 0 while one coordinator decides alone.
-    pub term: u64,
+    pub(crate) term: u64,
     /// Its voters and learners.
-    pub voters: Vec<VoterStatus>,
+    pub(crate) voters: Vec<VoterStatus>,
     /// The coordinators that are up, but become voters only if an operator adds them again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub removed: Vec<NodeId>,
+    pub(crate) removed: Vec<NodeId>,
     /// What the operator should do, if anything.
-    pub advice: String,
+    pub(crate) advice: String,
 }
 
 /// Returns what to do about a minority of voters that is down, if there is one.
@@ -429,7 +420,7 @@ pub(crate) fn outage(voters: &[VoterStatus]) -> Option<String> {
 
 impl GroupStatus {
     /// Returns what to do if too few voters are up to decide.
-    pub fn rescue(&self) -> Option<String> {
+    pub(crate) fn rescue(&self) -> Option<String> {
         let voters = self.voters.iter().filter(|one| one.is_voter);
         let (up, missing): (Vec<&VoterStatus>, Vec<&VoterStatus>) =
             voters.partition(|one| one.is_up);

@@ -27,7 +27,7 @@ use std::sync::LazyLock;
 const SEGMENT: usize = 512;
 
 /// The format of the records in a table.
-pub trait Records {
+pub(crate) trait Records {
     /// Average bytes of records per bucket. Smaller buckets make lookups faster, but each has an overhead of 24 bytes.
     /// Records below a 32nd of this count as that much, since searching a bucket of tiny ones would take long.
     const PAGE: usize = 384;
@@ -52,14 +52,14 @@ pub trait Records {
 
 /// Where a record is, until the table changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Location {
+pub(crate) struct Location {
     bucket: usize,
     start: usize,
     end: usize,
 }
 
 /// Records by their hash.
-pub struct Buckets<R> {
+pub(crate) struct Buckets<R> {
     records: R,
     /// All segments but the last are full. Only the outer vector is ever copied as a whole.
     segments: Vec<Shared<Page>>,
@@ -79,7 +79,7 @@ impl<R: Clone> Clone for Buckets<R> {
 
 impl<R: Records> Buckets<R> {
     /// Returns an empty table.
-    pub fn new(records: R) -> Self {
+    pub(crate) fn new(records: R) -> Self {
         let mut table =
             Buckets { records, segments: Vec::new(), count: 0, len: 0, load: 0, heap: 0 };
         table.push_bucket();
@@ -87,33 +87,33 @@ impl<R: Records> Buckets<R> {
     }
 
     /// Returns the number of records.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns whether there are none.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the format of the records.
-    pub fn records(&self) -> &R {
+    pub(crate) fn records(&self) -> &R {
         &self.records
     }
 
     /// Returns the format of the records, mutable.
-    pub fn records_mut(&mut self) -> &mut R {
+    pub(crate) fn records_mut(&mut self) -> &mut R {
         &mut self.records
     }
 
     /// Returns the number of bytes allocated on the heap, without the table itself.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.heap
     }
 
     /// Finds the record with this hash for which `is_it` returns true.
     #[inline]
-    pub fn find(&self, hash: u64, is_it: impl FnMut(&[u8]) -> bool) -> Option<Location> {
+    pub(crate) fn find(&self, hash: u64, is_it: impl FnMut(&[u8]) -> bool) -> Option<Location> {
         let bucket = self.number(hash);
         if self.heap > CACHED_BYTES_MAX {
             prefetch_all(self.bucket(bucket));
@@ -122,7 +122,7 @@ impl<R: Records> Buckets<R> {
     }
 
     /// Prefetches the buckets of these hashes, step by step, if the table is large. Otherwise they are not computed.
-    pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+    pub(crate) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         // Below that, the caches save more than computing each hash twice would.
         if self.heap <= CACHED_BYTES_MAX {
             return;
@@ -135,7 +135,11 @@ impl<R: Records> Buckets<R> {
 
     /// Finds a record in a bucket.
     #[inline]
-    pub fn find_in(&self, bucket: usize, is_it: impl FnMut(&[u8]) -> bool) -> Option<Location> {
+    pub(crate) fn find_in(
+        &self,
+        bucket: usize,
+        is_it: impl FnMut(&[u8]) -> bool,
+    ) -> Option<Location> {
         self.find_from(bucket, 0, is_it)
     }
 
@@ -169,12 +173,12 @@ impl<R: Records> Buckets<R> {
 
     /// Returns the record at a location.
     #[inline]
-    pub fn get(&self, location: Location) -> &[u8] {
+    pub(crate) fn get(&self, location: Location) -> &[u8] {
         &self.bucket(location.bucket)[location.range()]
     }
 
     /// Inserts a new record: `write` appends its `size` bytes.
-    pub fn insert(&mut self, hash: u64, size: usize, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn insert(&mut self, hash: u64, size: usize, write: impl FnOnce(&mut Vec<u8>)) {
         self.edit(self.number(hash), |bucket| {
             reserve(bucket, size);
             write(bucket);
@@ -185,7 +189,12 @@ impl<R: Records> Buckets<R> {
     }
 
     /// Replaces a record by another with the same hash: `write` appends its `size` bytes.
-    pub fn replace(&mut self, location: Location, size: usize, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn replace(
+        &mut self,
+        location: Location,
+        size: usize,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
         self.edit(location.bucket, |bucket| {
             bucket.drain(location.range());
             reserve(bucket, size);
@@ -197,7 +206,7 @@ impl<R: Records> Buckets<R> {
     }
 
     /// Removes a record.
-    pub fn remove(&mut self, location: Location) {
+    pub(crate) fn remove(&mut self, location: Location) {
         self.edit(location.bucket, |bucket| {
             bucket.drain(location.range());
             shrink(bucket);
@@ -208,7 +217,7 @@ impl<R: Records> Buckets<R> {
     }
 
     /// Removes the records for which `should_remove` returns true, in one pass over all.
-    pub fn sift(&mut self, mut should_remove: impl FnMut(&[u8]) -> bool) {
+    pub(crate) fn sift(&mut self, mut should_remove: impl FnMut(&[u8]) -> bool) {
         for number in 0..self.count {
             let mut records = self.take(number);
             let mut weight = 0;
@@ -231,7 +240,7 @@ impl<R: Records> Buckets<R> {
     }
 
     /// Returns the records, in no order.
-    pub fn iter(&self) -> impl Iterator<Item = &[u8]> + Clone {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> + Clone {
         self.segments.iter().flat_map(|segment| segment.iter()).flat_map(|bucket| self.walk(bucket))
     }
 
@@ -243,7 +252,12 @@ impl<R: Records> Buckets<R> {
     /// Visits the next records after a cursor, `count` or slightly more, and returns the next cursor: 0 at the end, as
     /// at the start. A complete scan visits every record that stays, and some twice if the table shrinks. Cursors are
     /// smaller than twice the number of buckets.
-    pub fn scan<'a>(&'a self, cursor: u64, count: usize, mut visit: impl FnMut(&'a [u8])) -> u64 {
+    pub(crate) fn scan<'a>(
+        &'a self,
+        cursor: u64,
+        count: usize,
+        mut visit: impl FnMut(&'a [u8]),
+    ) -> u64 {
         let (mut cursor, mut visited) = (cursor, 0);
         loop {
             let bucket = self.number(cursor);
@@ -260,7 +274,7 @@ impl<R: Records> Buckets<R> {
 
     /// Returns a random record. Each is as likely as any other, except that those of an overlong bucket share its chance.
     /// Such buckets exist if records were selected by a scan, which goes by the hash.
-    pub fn random(&self) -> Option<Location> {
+    pub(crate) fn random(&self) -> Option<Location> {
         if self.is_empty() {
             return None;
         }
@@ -284,7 +298,7 @@ impl<R: Records> Buckets<R> {
     }
 
     /// Frees a part of the table, in 0.1 ms at most. Returns whether there is more. The table is unusable afterwards.
-    pub fn free_slice(&mut self) -> bool {
+    pub(crate) fn free_slice(&mut self) -> bool {
         let buckets = self.segments.pop().unwrap_or_default();
         let bytes: usize = buckets.iter().map(Page::heap_bytes).sum();
         self.heap -= bytes + buckets.heap_bytes();
@@ -464,11 +478,11 @@ fn vec_bytes<T>(vec: &Vec<T>) -> usize {
 
 /// A keyed hash, SipHash-1-3, so that a client cannot choose members that collide.
 #[derive(Clone, Copy)]
-pub struct Seed(u64, u64);
+pub(crate) struct Seed(u64, u64);
 
 impl Seed {
     /// Returns the random seed of this process, from the standard library's source for its own tables.
-    pub fn of_process() -> Self {
+    pub(crate) fn of_process() -> Self {
         static SEED: LazyLock<Seed> = LazyLock::new(|| {
             let random = RandomState::new();
             Seed(random.hash_one(0), random.hash_one(1))
@@ -478,13 +492,13 @@ impl Seed {
 
     /// Returns a fixed seed.
     #[cfg(test)]
-    pub const fn known(seed: u64) -> Self {
+    pub(crate) const fn known(seed: u64) -> Self {
         Seed(seed, 0)
     }
 
     /// Returns the hash of a member. All of its bits are equally random.
     #[inline]
-    pub fn hash(self, member: &[u8]) -> u64 {
+    pub(crate) fn hash(self, member: &[u8]) -> u64 {
         SipHasher13::new_with_keys(self.0, self.1).hash(member)
     }
 }

@@ -6,18 +6,18 @@ use crate::collections::relocate::{Cursor, Relocate};
 
 /// Upkeep that a collection needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Due {
+pub(crate) struct Due {
     /// When, in milliseconds since 1970.
-    pub at: u64,
+    pub(crate) at: u64,
     /// Bytes of removed elements that it frees, at least.
-    pub garbage: usize,
+    pub(crate) garbage: usize,
     /// Whether it is the expiry of an element.
-    pub is_expiry: bool,
+    pub(crate) is_expiry: bool,
 }
 
 /// A reference to a collection.
 #[derive(Clone, Copy)]
-pub enum Collection<'a> {
+pub(crate) enum Collection<'a> {
     /// A list.
     List(ListRef<'a>),
     /// A set.
@@ -32,7 +32,7 @@ pub enum Collection<'a> {
 
 impl<'a> Collection<'a> {
     /// Prefetches what lookups of these members or fields will read, if it is large.
-    pub fn prefetch<'e>(self, elements: impl Iterator<Item = &'e [u8]>) {
+    pub(crate) fn prefetch<'e>(self, elements: impl Iterator<Item = &'e [u8]>) {
         match self {
             Collection::Set(SetRef::Big(set)) => set.prefetch(elements),
             Collection::Hash(HashRef::Big(hash)) => hash.prefetch(elements),
@@ -42,7 +42,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Returns a packed collection of this type.
-    pub fn of_packed(kind: Kind, flags: u8, bytes: &'a [u8]) -> Self {
+    pub(crate) fn of_packed(kind: Kind, flags: u8, bytes: &'a [u8]) -> Self {
         match kind {
             Kind::Set => Collection::Set(SetRef::Packed { bytes, flags }),
             Kind::Hash => Collection::Hash(HashRef::Packed { bytes, flags }),
@@ -53,7 +53,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Returns its type.
-    pub fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         match self {
             Collection::List(_) => Kind::List,
             Collection::Set(_) => Kind::Set,
@@ -64,7 +64,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Returns the number of its elements.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Collection::List(list) => list.len(),
             Collection::Set(set) => set.len(),
@@ -75,7 +75,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Returns whether it has no elements.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         match self {
             Collection::List(list) => list.is_empty(),
             Collection::Set(set) => set.is_empty(),
@@ -86,7 +86,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Returns how Redis would store it, as shown by OBJECT ENCODING.
-    pub fn encoding(&self) -> &'static str {
+    pub(crate) fn encoding(&self) -> &'static str {
         match self {
             Collection::List(_) => "quicklist",
             Collection::Set(set) if set.is_intset() => "intset",
@@ -98,7 +98,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Returns its type, flags and bytes if it is packed.
-    pub fn packed(&self) -> Option<(Kind, u8, &'a [u8])> {
+    pub(crate) fn packed(&self) -> Option<(Kind, u8, &'a [u8])> {
         match *self {
             Collection::List(ListRef::Packed(bytes)) => Some((Kind::List, 0, bytes)),
             Collection::Set(SetRef::Packed { bytes, flags }) => Some((Kind::Set, flags, bytes)),
@@ -111,7 +111,7 @@ impl<'a> Collection<'a> {
     /// Returns the upkeep that it needs next: when the first of its elements expires, or at once if removed ones are to
     /// be freed.
     #[inline(always)]
-    pub fn next_upkeep(&self) -> Option<Due> {
+    pub(crate) fn next_upkeep(&self) -> Option<Due> {
         let at_once = |garbage| Due { at: 0, garbage, is_expiry: false };
         match self {
             Collection::Hash(hash) => {
@@ -126,8 +126,8 @@ impl<'a> Collection<'a> {
     }
 
     /// Returns a copy of it. That of a large one shares its pages, which are copied on write.
-    pub fn to_object(&self) -> Object {
-        match *self {
+    pub(crate) fn to_object(self) -> Object {
+        match self {
             Collection::List(ListRef::Big(list)) => Object::List(List::Big(list.clone().into())),
             Collection::Set(SetRef::Big(set)) => Object::Set(Set::Big(set.clone().into())),
             Collection::Hash(HashRef::Big(hash)) => Object::Hash(Hash::Big(hash.clone().into())),
@@ -145,7 +145,7 @@ impl<'a> Collection<'a> {
 
 /// An owned collection.
 #[derive(Clone)]
-pub enum Object {
+pub(crate) enum Object {
     /// A list.
     List(List),
     /// A set.
@@ -160,7 +160,7 @@ pub enum Object {
 
 impl Object {
     /// Returns the packed collection of this type.
-    pub fn of_packed(kind: Kind, flags: u8, bytes: Vec<u8>) -> Self {
+    pub(crate) fn of_packed(kind: Kind, flags: u8, bytes: Vec<u8>) -> Self {
         match kind {
             Kind::Set => Object::Set(Set::Packed { bytes, flags }),
             Kind::Hash => Object::Hash(Hash::Packed { bytes, flags }),
@@ -170,7 +170,7 @@ impl Object {
     }
 
     /// Returns a reference to the collection.
-    pub fn as_ref(&self) -> Collection<'_> {
+    pub(crate) fn as_ref(&self) -> Collection<'_> {
         match self {
             Object::List(list) => Collection::List(list.as_ref()),
             Object::Set(set) => Collection::Set(set.as_ref()),
@@ -181,12 +181,12 @@ impl Object {
     }
 
     /// Returns whether its key must be removed because it is empty. An empty stream stays: it has groups and a last id.
-    pub fn is_vacant(&self) -> bool {
+    pub(crate) fn is_vacant(&self) -> bool {
         !matches!(self, Object::Stream(_)) && self.as_ref().is_empty()
     }
 
     /// Returns the memory of a packed collection, for reuse.
-    pub fn into_buffer(self) -> Vec<u8> {
+    pub(crate) fn into_buffer(self) -> Vec<u8> {
         match self {
             Object::List(List::Packed(bytes)) => bytes,
             Object::Set(Set::Packed { bytes, .. }) => bytes,
@@ -197,7 +197,7 @@ impl Object {
     }
 
     /// Returns the number of bytes allocated on the heap, itself not included.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             Object::List(List::Big(list)) => list.heap_bytes(),
             Object::Set(Set::Big(set)) => set.heap_bytes(),
@@ -212,7 +212,7 @@ impl Object {
     }
 
     /// Frees a part of it, in 0.1 ms or so. Returns whether there is more; it is unusable afterwards.
-    pub fn free_slice(&mut self) -> bool {
+    pub(crate) fn free_slice(&mut self) -> bool {
         match self {
             Object::List(List::Big(list)) => list.free_slice(),
             Object::Set(Set::Big(set)) => set.free_slice(),
@@ -225,7 +225,7 @@ impl Object {
 }
 
 /// A type of collection.
-pub trait Data: Sized {
+pub(crate) trait Data: Sized {
     /// A reference to the collection.
     type Ref<'a>;
 

@@ -11,23 +11,23 @@ const MANTISSA: i64 = 53;
 const EXPONENT_MIN: i64 = -1074;
 
 /// A printed double, of 25 bytes at most.
-pub type Text = SmallVec<[u8; 32]>;
+pub(crate) type Text = SmallVec<[u8; 32]>;
 
 /// Parses a numeric argument. Hexadecimal and infinite ones are valid; NaN is not, nor a number out of the range of a
 /// double.
-pub fn parse(text: &[u8]) -> Option<f64> {
+pub(crate) fn parse(text: &[u8]) -> Option<f64> {
     let (value, is_exact) = read(text)?;
     is_exact.then_some(value)
 }
 
 /// Parses the end of a range of scores. Redis is less strict there: leading space is skipped, a zero byte ends the
 /// number, an empty text is zero, and a number that is too large is infinite.
-pub fn parse_end(text: &[u8]) -> Option<f64> {
+pub(crate) fn parse_end(text: &[u8]) -> Option<f64> {
     read_laxly(text).map(|(value, _)| value)
 }
 
 /// Parses a number by which SORT sorts: as [`parse_end`], but refuses numbers out of the range of a double.
-pub fn parse_weight(text: &[u8]) -> Option<f64> {
+pub(crate) fn parse_weight(text: &[u8]) -> Option<f64> {
     read_laxly(text).and_then(|(value, is_exact)| is_exact.then_some(value))
 }
 
@@ -139,7 +139,7 @@ fn power(text: &[u8]) -> Option<i64> {
 
 /// Prints a double as redis-server 7.4 does: with the fewest digits that are read back as the same number.
 #[inline]
-pub fn print(value: f64) -> Text {
+pub(crate) fn print(value: f64) -> Text {
     whole(value, WHOLE_MAX)
         .or_else(|| special(value))
         .or_else(|| shortest(value))
@@ -147,13 +147,13 @@ pub fn print(value: f64) -> Text {
 }
 
 /// Prints a double with at most `count` significant digits, 17 or fewer, as C's `%g` does.
-pub fn print_rounded(value: f64, count: i32) -> Text {
+pub(crate) fn print_rounded(value: f64, count: i32) -> Text {
     let short = whole(value, 10f64.powi(count).next_down());
     short.or_else(|| special(value)).or_else(|| rounded(value, count)).unwrap_or_default()
 }
 
 /// Prints a coordinate: with at most 17 digits after the decimal point, and without an exponent.
-pub fn print_plain(value: f64) -> String {
+pub(crate) fn print_plain(value: f64) -> String {
     let mut text = format!("{value:.17}");
     text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
     if text == "-0" { "0".to_owned() } else { text }

@@ -25,16 +25,16 @@ const RADIANS: f64 = std::f64::consts::PI / 180.0;
 
 /// A point on the earth, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Point {
+pub(crate) struct Point {
     /// From -180 to 180, eastwards.
-    pub longitude: f64,
+    pub(crate) longitude: f64,
     /// From -85 to 85 or so, northwards.
-    pub latitude: f64,
+    pub(crate) latitude: f64,
 }
 
 /// The area of a search around a point, in metres.
 #[derive(Clone, Copy, Debug)]
-pub enum Shape {
+pub(crate) enum Shape {
     /// Everything within a distance.
     Circle {
         /// The distance.
@@ -51,14 +51,14 @@ pub enum Shape {
 
 impl Point {
     /// Returns the point with these coordinates, if a score can have them.
-    pub fn new(longitude: f64, latitude: f64) -> Option<Self> {
+    pub(crate) fn new(longitude: f64, latitude: f64) -> Option<Self> {
         let is_within = |value, (min, max)| min <= value && value <= max;
         (is_within(longitude, LONGITUDES) && is_within(latitude, LATITUDES))
             .then_some(Point { longitude, latitude })
     }
 
     /// Returns the point of a score: the centre of its rectangle.
-    pub fn of_score(score: f64) -> Self {
+    pub(crate) fn of_score(score: f64) -> Self {
         // Scores that are no geohash are converted as in Redis on x86-64.
         let is_beyond = score >= 2f64.powi(64);
         let cell = Cell::of_bits(match score {
@@ -75,12 +75,12 @@ impl Point {
     }
 
     /// Returns its score.
-    pub fn score(self) -> f64 {
+    pub(crate) fn score(self) -> f64 {
         Cell::of_point(self, LATITUDES, STEPS_MAX).bits() as f64
     }
 
     /// Returns its standard geohash of eleven letters: see <https://en.wikipedia.org/wiki/Geohash>.
-    pub fn letters(self) -> [u8; 11] {
+    pub(crate) fn letters(self) -> [u8; 11] {
         const LETTERS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
         let bits = Cell::of_point(self, (-90.0, 90.0), STEPS_MAX).bits();
         // The bits are enough for ten and a half letters. Redis writes a zero for the last one.
@@ -91,7 +91,7 @@ impl Point {
     }
 
     /// Returns the distance to another point, in metres.
-    pub fn distance(self, other: Point) -> f64 {
+    pub(crate) fn distance(self, other: Point) -> f64 {
         let across = ((other.longitude * RADIANS - self.longitude * RADIANS) / 2.0).sin();
         if across == 0.0 {
             return self.distance_north(other);
@@ -109,7 +109,7 @@ impl Point {
     }
 
     /// Returns the distance to another point, if that is inside a shape around this one.
-    pub fn distance_within(self, shape: Shape, other: Point) -> Option<f64> {
+    pub(crate) fn distance_within(self, shape: Shape, other: Point) -> Option<f64> {
         if let Shape::Box { width, height } = shape {
             let beside = Point { longitude: self.longitude, ..other };
             if other.distance_north(self) > height / 2.0 || other.distance(beside) > width / 2.0 {
@@ -122,7 +122,7 @@ impl Point {
     }
 
     /// Returns the half-open score ranges that cover a shape around this point.
-    pub fn ranges(self, shape: Shape) -> SmallVec<[(f64, f64); 9]> {
+    pub(crate) fn ranges(self, shape: Shape) -> SmallVec<[(f64, f64); 9]> {
         let (width, height, reach) = match shape {
             Shape::Circle { radius } => (radius, radius, radius),
             Shape::Box { width, height } => {

@@ -6,8 +6,8 @@ mod entry;
 #[cfg(test)]
 mod tests;
 
-pub use big::BigHash;
-pub use entry::Entry;
+pub(crate) use big::BigHash;
+pub(crate) use entry::Entry;
 
 use super::pack::{self, PACKED_MAX};
 use entry::{earliest, find, is_due};
@@ -21,7 +21,7 @@ const DRAWS_MAX: usize = 100;
 
 /// An owned hash.
 #[derive(Clone)]
-pub enum Hash {
+pub(crate) enum Hash {
     /// A small one.
     Packed {
         /// The fields in insertion order: see [`Entry`].
@@ -35,7 +35,7 @@ pub enum Hash {
 
 /// A reference to a hash. Its methods, except [`HashRef::len`], ignore fields that have expired by `now`.
 #[derive(Clone, Copy)]
-pub enum HashRef<'a> {
+pub(crate) enum HashRef<'a> {
     /// A small one.
     Packed {
         /// The fields.
@@ -49,11 +49,11 @@ pub enum HashRef<'a> {
 
 /// Up to these sizes Redis stores a hash as a `listpack`.
 #[derive(Clone, Copy, Debug)]
-pub struct ListpackMax {
+pub(crate) struct ListpackMax {
     /// Fields: `hash-max-listpack-entries`.
-    pub entries: usize,
+    pub(crate) entries: usize,
     /// Bytes of a field's name or value: `hash-max-listpack-value`.
-    pub value: usize,
+    pub(crate) value: usize,
 }
 
 /// The result of writing a field.
@@ -72,12 +72,12 @@ impl Default for Hash {
 
 impl Hash {
     /// Returns an empty hash.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Hash::Packed { bytes: Vec::new(), flags: 0 }
     }
 
     /// Returns a reference to the hash.
-    pub fn as_ref(&self) -> HashRef<'_> {
+    pub(crate) fn as_ref(&self) -> HashRef<'_> {
         match self {
             Hash::Packed { bytes, flags } => HashRef::Packed { bytes, flags: *flags },
             Hash::Big(big) => HashRef::Big(big),
@@ -85,7 +85,7 @@ impl Hash {
     }
 
     /// Sets a field: its value, and when it expires. Returns whether it is new.
-    pub fn set(&mut self, entry: Entry<'_>, now: u64, listpack_max: ListpackMax) -> bool {
+    pub(crate) fn set(&mut self, entry: Entry<'_>, now: u64, listpack_max: ListpackMax) -> bool {
         let (is_new, len) = match self.write(entry) {
             Written::Replaced(expires_at) => (is_due(expires_at, now), 0),
             Written::New(len) => (true, len),
@@ -101,7 +101,7 @@ impl Hash {
     }
 
     /// Changes when a field expires. Returns whether there is such a field.
-    pub fn set_expiry(&mut self, field: &[u8], expires_at: Option<u64>, now: u64) -> bool {
+    pub(crate) fn set_expiry(&mut self, field: &[u8], expires_at: Option<u64>, now: u64) -> bool {
         let Some(entry) = self.as_ref().get(field, now) else { return false };
         if entry.expires_at != expires_at {
             let value = entry.value.to_vec();
@@ -111,7 +111,7 @@ impl Hash {
     }
 
     /// Removes a field. Returns whether it existed.
-    pub fn remove(&mut self, field: &[u8], now: u64) -> bool {
+    pub(crate) fn remove(&mut self, field: &[u8], now: u64) -> bool {
         let removed = match self {
             Hash::Packed { bytes, flags } => take(bytes, flags, |entry| entry.field == field),
             Hash::Big(big) => big.remove(field),
@@ -119,13 +119,8 @@ impl Hash {
         removed.is_some_and(|expires_at| !is_due(expires_at, now))
     }
 
-    /// Removes at most `most` expired fields. Returns how many.
-    pub fn expire_due(&mut self, now: u64, most: usize) -> usize {
-        self.expire_due_with(now, most, |_| {})
-    }
-
-    /// Like [`Hash::expire_due`], and passes the name of each to `removed`.
-    pub(crate) fn expire_due_with(
+    /// Removes at most `most` expired fields, and passes the name of each to `removed`. Returns how many.
+    pub(crate) fn expire_due(
         &mut self,
         now: u64,
         most: usize,
@@ -182,7 +177,7 @@ impl Hash {
 
 impl<'a> HashRef<'a> {
     /// Returns the number of fields, including expired ones that are not removed yet.
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         match self {
             HashRef::Packed { bytes, .. } => entry::iter(bytes).count(),
             HashRef::Big(big) => big.fields.len(),
@@ -190,7 +185,7 @@ impl<'a> HashRef<'a> {
     }
 
     /// Returns whether there are no fields, not even expired ones.
-    pub fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         match self {
             HashRef::Packed { bytes, .. } => bytes.is_empty(),
             HashRef::Big(big) => big.fields.is_empty(),
@@ -198,13 +193,13 @@ impl<'a> HashRef<'a> {
     }
 
     /// Returns whether Redis would store the hash as a `listpack`, not as a hash table.
-    pub fn is_listpack(self) -> bool {
+    pub(crate) fn is_listpack(self) -> bool {
         let (HashRef::Packed { flags, .. } | HashRef::Big(&BigHash { flags, .. })) = self;
         flags & HASHTABLE == 0
     }
 
     /// Returns a field by its name.
-    pub fn get(self, field: &[u8], now: u64) -> Option<Entry<'a>> {
+    pub(crate) fn get(self, field: &[u8], now: u64) -> Option<Entry<'a>> {
         let entry = match self {
             HashRef::Packed { bytes, .. } => entry::iter(bytes).find(|entry| entry.field == field),
             HashRef::Big(big) => big.get(field),
@@ -213,12 +208,12 @@ impl<'a> HashRef<'a> {
     }
 
     /// Returns whether there is such a field.
-    pub fn contains(self, field: &[u8], now: u64) -> bool {
+    pub(crate) fn contains(self, field: &[u8], now: u64) -> bool {
         self.get(field, now).is_some()
     }
 
     /// Returns the fields, in no order.
-    pub fn iter(self, now: u64) -> impl Iterator<Item = Entry<'a>> + Clone {
+    pub(crate) fn iter(self, now: u64) -> impl Iterator<Item = Entry<'a>> + Clone {
         let (packed, big) = match self {
             HashRef::Packed { bytes, .. } => (bytes, None),
             HashRef::Big(big) => (&[][..], Some(big)),
@@ -229,7 +224,7 @@ impl<'a> HashRef<'a> {
 
     /// Visits the next fields after a cursor, `count` or slightly more, and returns the next cursor: 0 at the end, as
     /// at the start. A small hash is visited as a whole. See [`Buckets::scan`](super::buckets::Buckets::scan).
-    pub fn scan(
+    pub(crate) fn scan(
         self,
         cursor: u64,
         count: usize,
@@ -249,7 +244,7 @@ impl<'a> HashRef<'a> {
 
     /// Returns a random field: each is as likely as any other. May find none if very many have expired and are not
     /// removed yet.
-    pub fn random(self, now: u64) -> Option<Entry<'a>> {
+    pub(crate) fn random(self, now: u64) -> Option<Entry<'a>> {
         match self {
             HashRef::Packed { .. } => {
                 let len = self.iter(now).count();
@@ -262,7 +257,7 @@ impl<'a> HashRef<'a> {
     }
 
     /// Returns the earliest time at which a field expires.
-    pub fn next_expiry(self) -> Option<u64> {
+    pub(crate) fn next_expiry(self) -> Option<u64> {
         match self {
             HashRef::Packed { flags, .. } if flags & EXPIRES == 0 => None,
             HashRef::Packed { bytes, .. } => earliest(bytes),

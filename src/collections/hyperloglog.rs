@@ -32,11 +32,11 @@ const STALE: u8 = 0x80;
 
 /// The registers of a string are inconsistent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Damaged;
+pub(crate) struct Damaged;
 
 /// The register and rank of an element.
 #[derive(Clone, Copy, Debug)]
-pub struct Mark {
+pub(crate) struct Mark {
     register: usize,
     /// The position of the first set bit, from 1 on.
     rank: u8,
@@ -44,7 +44,7 @@ pub struct Mark {
 
 impl Mark {
     /// Returns the mark of an element.
-    pub fn of(element: &[u8]) -> Self {
+    pub(crate) fn of(element: &[u8]) -> Self {
         let hash = murmur(element);
         // The bit above those of the hash always ends the zeros.
         let rest = hash >> REGISTER_BITS | 1 << (u64::BITS - REGISTER_BITS);
@@ -78,11 +78,11 @@ pub(crate) fn murmur_with_seed(bytes: &[u8], seed: u64) -> u64 {
 
 /// A reference to a HyperLogLog.
 #[derive(Clone, Copy)]
-pub struct SketchRef<'a>(&'a [u8]);
+pub(crate) struct SketchRef<'a>(&'a [u8]);
 
 impl<'a> SketchRef<'a> {
     /// Returns the string as a HyperLogLog, if it is one.
-    pub fn of(bytes: &'a [u8]) -> Option<Self> {
+    pub(crate) fn of(bytes: &'a [u8]) -> Option<Self> {
         let has_length = match *bytes.get(FORM)? {
             DENSE => bytes.len() == DENSE_LEN,
             SPARSE => bytes.len() >= HEADER,
@@ -92,12 +92,12 @@ impl<'a> SketchRef<'a> {
     }
 
     /// Returns whether its registers are dense.
-    pub fn is_dense(self) -> bool {
+    pub(crate) fn is_dense(self) -> bool {
         self.0[FORM] == DENSE
     }
 
     /// Returns the last estimate, unless it is out of date.
-    pub fn last_estimate(self) -> Option<u64> {
+    pub(crate) fn last_estimate(self) -> Option<u64> {
         let estimate = self.0[ESTIMATE].iter().rev().fold(0, |all, &b| all << 8 | u64::from(b));
         (self.0[HEADER - 1] & STALE == 0).then_some(estimate)
     }
@@ -107,7 +107,7 @@ impl<'a> SketchRef<'a> {
     /// # Errors
     ///
     /// The HyperLogLog is damaged.
-    pub fn estimate(self) -> Result<u64, Damaged> {
+    pub(crate) fn estimate(self) -> Result<u64, Damaged> {
         let mut counts = [0; 64];
         self.each(|registers, rank| counts[usize::from(rank)] += registers.len())?;
         Ok(estimate(&counts))
@@ -118,7 +118,7 @@ impl<'a> SketchRef<'a> {
     /// # Errors
     ///
     /// The HyperLogLog is damaged.
-    pub fn grows_by(self, mark: Mark) -> Result<bool, Damaged> {
+    pub(crate) fn grows_by(self, mark: Mark) -> Result<bool, Damaged> {
         let rank = if self.is_dense() {
             let (at, shift) = offset(mark.register);
             (triple(&self.0[at..]) >> shift) as u8 & 0x3f
@@ -129,7 +129,7 @@ impl<'a> SketchRef<'a> {
     }
 
     /// Returns the runs of its sparse registers as text, if it is sparse.
-    pub fn runs(self) -> Option<String> {
+    pub(crate) fn runs(self) -> Option<String> {
         let mut text = String::new();
         for run in sparse::runs(self.0).filter(|_| !self.is_dense()) {
             let written = match run.rank {
@@ -179,7 +179,7 @@ fn triple(bytes: &[u8]) -> u32 {
 
 /// An owned HyperLogLog.
 #[derive(Clone)]
-pub struct Sketch(Vec<u8>);
+pub(crate) struct Sketch(Vec<u8>);
 
 impl Default for Sketch {
     fn default() -> Self {
@@ -189,7 +189,7 @@ impl Default for Sketch {
 
 impl Sketch {
     /// Returns an empty HyperLogLog.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut bytes = [MAGIC, &[0; HEADER - MAGIC.len()]].concat();
         bytes[FORM] = SPARSE;
         bytes[HEADER - 1] = STALE;
@@ -198,17 +198,17 @@ impl Sketch {
     }
 
     /// Returns a copy.
-    pub fn copy_of(sketch: SketchRef<'_>) -> Self {
+    pub(crate) fn copy_of(sketch: SketchRef<'_>) -> Self {
         Sketch(sketch.0.to_vec())
     }
 
     /// Returns a reference to it.
-    pub fn as_ref(&self) -> SketchRef<'_> {
+    pub(crate) fn as_ref(&self) -> SketchRef<'_> {
         SketchRef(&self.0)
     }
 
     /// Returns the string.
-    pub fn into_bytes(self) -> Vec<u8> {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.0
     }
 
@@ -218,7 +218,7 @@ impl Sketch {
     /// # Errors
     ///
     /// The HyperLogLog is damaged.
-    pub fn add(&mut self, mark: Mark, sparse_max: usize) -> Result<bool, Damaged> {
+    pub(crate) fn add(&mut self, mark: Mark, sparse_max: usize) -> Result<bool, Damaged> {
         if !self.as_ref().grows_by(mark)? {
             return Ok(false);
         }
@@ -235,7 +235,7 @@ impl Sketch {
     /// # Errors
     ///
     /// The HyperLogLog is damaged.
-    pub fn make_dense(&mut self) -> Result<(), Damaged> {
+    pub(crate) fn make_dense(&mut self) -> Result<(), Damaged> {
         if !self.as_ref().is_dense() {
             let mut registers = Registers::new();
             registers.merge(self.as_ref())?;
@@ -245,7 +245,7 @@ impl Sketch {
     }
 
     /// Replaces its registers: with sparse ones if they fit into `sparse_max` bytes, else with dense ones.
-    pub fn replace(&mut self, registers: &Registers, sparse_max: Option<usize>) {
+    pub(crate) fn replace(&mut self, registers: &Registers, sparse_max: Option<usize>) {
         self.0[HEADER - 1] |= STALE;
         let encode = |max| sparse::encode(&self.0[..HEADER], &registers.0, max);
         match sparse_max.and_then(encode) {
@@ -265,7 +265,7 @@ impl Sketch {
 }
 
 /// Stores an estimate in a string, valid until an element is added.
-pub fn keep_estimate(sketch: &mut [u8], estimate: u64) {
+pub(crate) fn keep_estimate(sketch: &mut [u8], estimate: u64) {
     if let Some(offset) = sketch.get_mut(ESTIMATE) {
         offset.copy_from_slice(&estimate.to_le_bytes());
     }
@@ -279,7 +279,7 @@ fn set_dense(bytes: &mut [u8], mark: Mark) {
 }
 
 /// The merged registers of several HyperLogLogs, one byte each.
-pub struct Registers(Vec<u8>);
+pub(crate) struct Registers(Vec<u8>);
 
 impl Default for Registers {
     fn default() -> Self {
@@ -289,7 +289,7 @@ impl Default for Registers {
 
 impl Registers {
     /// Returns empty registers.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Registers(vec![0; REGISTERS])
     }
 
@@ -298,19 +298,19 @@ impl Registers {
     /// # Errors
     ///
     /// The HyperLogLog is damaged.
-    pub fn merge(&mut self, sketch: SketchRef<'_>) -> Result<(), Damaged> {
+    pub(crate) fn merge(&mut self, sketch: SketchRef<'_>) -> Result<(), Damaged> {
         sketch.each(|registers, rank| {
             self.0[registers].iter_mut().for_each(|old| *old = rank.max(*old));
         })
     }
 
     /// Returns their ranks.
-    pub fn ranks(&self) -> &[u8] {
+    pub(crate) fn ranks(&self) -> &[u8] {
         &self.0
     }
 
     /// Returns the estimated number of distinct elements.
-    pub fn estimate(&self) -> u64 {
+    pub(crate) fn estimate(&self) -> u64 {
         let mut counts = [0; 64];
         self.0.iter().for_each(|&rank| counts[usize::from(rank)] += 1);
         estimate(&counts)

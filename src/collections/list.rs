@@ -16,7 +16,7 @@ const AT_ONCE: usize = 1000;
 
 /// An owned list.
 #[derive(Clone)]
-pub enum List {
+pub(crate) enum List {
     /// Packed elements, at most [`pack::PACKED_MAX`] bytes.
     Packed(Vec<u8>),
     /// More than that.
@@ -25,7 +25,7 @@ pub enum List {
 
 /// A reference to a list.
 #[derive(Clone, Copy)]
-pub enum ListRef<'a> {
+pub(crate) enum ListRef<'a> {
     /// Packed elements.
     Packed(&'a [u8]),
     /// A large list.
@@ -34,7 +34,7 @@ pub enum ListRef<'a> {
 
 /// An end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub(crate) enum End {
     /// The end with index 0.
     Left,
     /// The other end.
@@ -43,7 +43,7 @@ pub enum End {
 
 /// A large list.
 #[derive(Clone, Default)]
-pub struct BigList {
+pub(crate) struct BigList {
     tree: Tree<Elements>,
 }
 
@@ -85,19 +85,19 @@ fn element(record: &[u8]) -> &[u8] {
 
 impl BigList {
     /// Returns the number of bytes allocated on the heap, including its own box.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         pack::allocated(size_of::<Self>()) + self.tree.heap_bytes()
     }
 
     /// Frees a part of it, in about 0.1 ms at most. Returns whether there is more.
-    pub fn free_slice(&mut self) -> bool {
+    pub(crate) fn free_slice(&mut self) -> bool {
         self.tree.free_slice()
     }
 }
 
 impl<'a> ListRef<'a> {
     /// Returns the number of elements.
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         match self {
             Self::Packed(bytes) => pack::skip(bytes, usize::MAX).0,
             Self::Big(big) => big.tree.len(),
@@ -105,7 +105,7 @@ impl<'a> ListRef<'a> {
     }
 
     /// Returns whether there is no element.
-    pub fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         match self {
             Self::Packed(bytes) => bytes.is_empty(),
             Self::Big(big) => big.tree.is_empty(),
@@ -113,7 +113,7 @@ impl<'a> ListRef<'a> {
     }
 
     /// Returns the element at an index.
-    pub fn get(self, index: usize) -> Option<&'a [u8]> {
+    pub(crate) fn get(self, index: usize) -> Option<&'a [u8]> {
         match self {
             Self::Packed(bytes) => {
                 pack::first(&bytes[pack::skip(bytes, index).1..]).map(|(element, _)| element)
@@ -123,7 +123,7 @@ impl<'a> ListRef<'a> {
     }
 
     /// Returns the elements of a range of indexes.
-    pub fn iter(self, range: Range<usize>) -> Iter<'a> {
+    pub(crate) fn iter(self, range: Range<usize>) -> Iter<'a> {
         let left = range.end.saturating_sub(range.start);
         match self {
             Self::Packed(bytes) => {
@@ -135,7 +135,7 @@ impl<'a> ListRef<'a> {
     }
 
     /// Returns the elements of a range of indexes, the last one first.
-    pub fn iter_back(self, range: Range<usize>) -> IterBack<'a> {
+    pub(crate) fn iter_back(self, range: Range<usize>) -> IterBack<'a> {
         match self {
             Self::Packed(_) => IterBack(Back::Packed(self.iter(range).collect())),
             Self::Big(big) => IterBack(Back::Big(big.tree.iter_back(range))),
@@ -144,7 +144,7 @@ impl<'a> ListRef<'a> {
 
     /// Returns the indexes of the elements that equal `element`, among the first `most` elements from an end, in that
     /// order.
-    pub fn positions(
+    pub(crate) fn positions(
         self,
         element: &[u8],
         from: End,
@@ -176,7 +176,7 @@ impl<'a> ListRef<'a> {
 }
 
 /// Elements in order.
-pub struct Iter<'a> {
+pub(crate) struct Iter<'a> {
     rest: &'a [u8],
     pages: Option<Pages<'a, Elements>>,
     left: usize,
@@ -198,7 +198,7 @@ impl<'a> Iterator for Iter<'a> {
 }
 
 /// Elements, the last one first.
-pub struct IterBack<'a>(Back<'a>);
+pub(crate) struct IterBack<'a>(Back<'a>);
 
 enum Back<'a> {
     /// The remaining elements of a small list.
@@ -233,12 +233,12 @@ impl<'a> FromIterator<&'a [u8]> for List {
 
 impl List {
     /// Returns an empty list.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// Returns a reference to the list.
-    pub fn as_ref(&self) -> ListRef<'_> {
+    pub(crate) fn as_ref(&self) -> ListRef<'_> {
         match self {
             Self::Packed(bytes) => ListRef::Packed(bytes),
             Self::Big(big) => ListRef::Big(big),
@@ -257,7 +257,7 @@ impl List {
     }
 
     /// Adds elements at an end, one after the other: at the left, the last one becomes the first of the list.
-    pub fn push<'a>(&mut self, end: End, elements: impl IntoIterator<Item = &'a [u8]>) {
+    pub(crate) fn push<'a>(&mut self, end: End, elements: impl IntoIterator<Item = &'a [u8]>) {
         for element in elements {
             self.make_room(pack::size_of(element.len()));
             match (&mut *self, end) {
@@ -271,7 +271,7 @@ impl List {
 
     /// Removes up to `count` elements at an end, and first passes each to `taken`, from the end inwards. Returns them
     /// if they may take long to free.
-    pub fn pop(&mut self, end: End, count: usize, taken: impl FnMut(&[u8])) -> Self {
+    pub(crate) fn pop(&mut self, end: End, count: usize, taken: impl FnMut(&[u8])) -> Self {
         let len = self.as_ref().len();
         let count = count.min(len);
         let range = match end {
@@ -319,7 +319,7 @@ impl List {
     }
 
     /// Replaces the element at an index. Returns whether there was one.
-    pub fn set(&mut self, index: usize, element: &[u8]) -> bool {
+    pub(crate) fn set(&mut self, index: usize, element: &[u8]) -> bool {
         if index >= self.as_ref().len() {
             return false;
         }
@@ -333,7 +333,7 @@ impl List {
     }
 
     /// Inserts an element before the one at an index, or at the end if there is none.
-    pub fn insert(&mut self, index: usize, element: &[u8]) {
+    pub(crate) fn insert(&mut self, index: usize, element: &[u8]) {
         self.make_room(pack::size_of(element.len()));
         match self {
             Self::Packed(bytes) => pack::insert(bytes, pack::skip(bytes, index).1, element),
@@ -343,7 +343,7 @@ impl List {
 
     /// Removes up to `count` elements that equal `element`, from an end on. Returns how many. Takes as long as reading
     /// the list, however many there are.
-    pub fn remove(&mut self, element: &[u8], from: End, count: usize) -> usize {
+    pub(crate) fn remove(&mut self, element: &[u8], from: End, count: usize) -> usize {
         let (mut left, mut range) = (count, 0..self.as_ref().len());
         while left > 0 {
             let found = self.as_ref().positions_within(element, from, range.clone()).next();
@@ -382,7 +382,7 @@ impl List {
     }
 
     /// Keeps only a range of indexes. Returns the others if they may take long to free.
-    pub fn trim(&mut self, keep: Range<usize>) -> Self {
+    pub(crate) fn trim(&mut self, keep: Range<usize>) -> Self {
         let len = self.as_ref().len();
         let end = keep.end.min(len);
         let start = keep.start.min(end);

@@ -4,7 +4,7 @@
 //! 255 by eight.
 
 /// Maximum size of a packed collection in bytes: a larger one is split into pages.
-pub const PACKED_MAX: usize = 1024;
+pub(crate) const PACKED_MAX: usize = 1024;
 
 const TWO: u8 = 254;
 const EIGHT: u8 = 255;
@@ -13,7 +13,7 @@ const TINY_MAX: usize = 5;
 
 /// Returns the number of bytes that an element of this length takes.
 #[inline]
-pub fn size_of(len: usize) -> usize {
+pub(crate) fn size_of(len: usize) -> usize {
     match len {
         0..254 => 1 + len,
         254..=0xffff => 3 + len,
@@ -22,7 +22,7 @@ pub fn size_of(len: usize) -> usize {
 }
 
 /// Appends an element.
-pub fn push(out: &mut Vec<u8>, element: &[u8]) {
+pub(crate) fn push(out: &mut Vec<u8>, element: &[u8]) {
     match element.len() {
         len @ 0..254 => out.push(len as u8),
         len => out.extend_from_slice(length(&mut [0; 9], len)),
@@ -52,7 +52,7 @@ fn length(head: &mut [u8; 9], len: usize) -> &[u8] {
 
 /// Returns the first element, and the rest after it; `None` at the end.
 #[inline]
-pub fn first(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(crate) fn first(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (&head, rest) = bytes.split_first()?;
     let (len, rest) = match head {
         TWO => {
@@ -69,7 +69,7 @@ pub fn first(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Returns the elements in order.
-pub fn iter(bytes: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
+pub(crate) fn iter(bytes: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
     let mut rest = bytes;
     std::iter::from_fn(move || {
         let (element, after) = first(rest)?;
@@ -82,7 +82,7 @@ pub fn iter(bytes: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
 ///
 /// Elements often have the same length as the one before. As long as they do, the processor need not wait
 /// for each length to find the next element, which takes a quarter of the time.
-pub fn skip(bytes: &[u8], most: usize) -> (usize, usize) {
+pub(crate) fn skip(bytes: &[u8], most: usize) -> (usize, usize) {
     let (mut count, mut at, mut tries) = (0, 0, 3);
     while count < most
         && let Some((_, rest)) = bytes.get(at..).and_then(first)
@@ -126,7 +126,7 @@ fn skip_tiny(bytes: &[u8], len: u8) -> usize {
 }
 
 /// Inserts a gap of `len` bytes at `at`, and returns it to be filled.
-pub fn open(bytes: &mut Vec<u8>, at: usize, len: usize) -> &mut [u8] {
+pub(crate) fn open(bytes: &mut Vec<u8>, at: usize, len: usize) -> &mut [u8] {
     reserve(bytes, len);
     let old = bytes.len();
     bytes.resize(old + len, 0);
@@ -135,7 +135,7 @@ pub fn open(bytes: &mut Vec<u8>, at: usize, len: usize) -> &mut [u8] {
 }
 
 /// Inserts an element at a byte position between two others.
-pub fn insert(bytes: &mut Vec<u8>, at: usize, element: &[u8]) {
+pub(crate) fn insert(bytes: &mut Vec<u8>, at: usize, element: &[u8]) {
     if at == bytes.len() {
         reserve(bytes, size_of(element.len()));
         return push(bytes, element);
@@ -144,20 +144,20 @@ pub fn insert(bytes: &mut Vec<u8>, at: usize, element: &[u8]) {
 }
 
 /// Writes an element into a gap of its size.
-pub fn write(gap: &mut [u8], element: &[u8]) {
+pub(crate) fn write(gap: &mut [u8], element: &[u8]) {
     let (first, rest) = gap.split_at_mut(gap.len() - element.len());
     first.copy_from_slice(length(&mut [0; 9], element.len()));
     rest.copy_from_slice(element);
 }
 
 /// Removes a range of bytes.
-pub fn remove(bytes: &mut Vec<u8>, range: std::ops::Range<usize>) {
+pub(crate) fn remove(bytes: &mut Vec<u8>, range: std::ops::Range<usize>) {
     bytes.drain(range);
 }
 
 /// Removes the records for which `should_remove` returns true, from `start` on, and returns how many. `len` is the length of the
 /// first record. Spare capacity stays.
-pub fn sift(
+pub(crate) fn sift(
     bytes: &mut Vec<u8>,
     start: usize,
     len: impl Fn(&[u8]) -> usize,
@@ -184,7 +184,7 @@ pub fn sift(
 
 /// Reserves space for `more` bytes, rounded up to the allocator's size class only: doubling would leave a third of a
 /// collection's memory unused.
-pub fn reserve(bytes: &mut Vec<u8>, more: usize) {
+pub(crate) fn reserve(bytes: &mut Vec<u8>, more: usize) {
     let needed = bytes.len() + more;
     if needed > bytes.capacity() {
         bytes.reserve_exact(allocated(needed) - bytes.len());
@@ -192,7 +192,7 @@ pub fn reserve(bytes: &mut Vec<u8>, more: usize) {
 }
 
 /// Releases spare capacity beyond the allocator's size class.
-pub fn shrink(bytes: &mut Vec<u8>) {
+pub(crate) fn shrink(bytes: &mut Vec<u8>) {
     let fitting = allocated(bytes.len());
     if fitting < bytes.capacity() {
         bytes.shrink_to(fitting);
@@ -201,7 +201,7 @@ pub fn shrink(bytes: &mut Vec<u8>) {
 
 /// Returns the number of bytes that the allocator takes for a block of `size` bytes: jemalloc's size classes, 16-byte
 /// steps up to 128, then four classes for each doubling.
-pub fn allocated(size: usize) -> usize {
+pub(crate) fn allocated(size: usize) -> usize {
     match size {
         0 => 0,
         1..=8 => 8,

@@ -59,7 +59,7 @@ pub(crate) fn change(object: &mut Object, seed: u64) {
         (Object::List(list), 10..13) => list.insert(at, name),
         (Object::List(list), _) => _ = list.pop(End::Right, 1, |_| {}),
         (Object::Set(set), _) => _ = set.remove(name),
-        (Object::Hash(hash), 6) => _ = hash.expire_due(at as u64 / 8, usize::MAX),
+        (Object::Hash(hash), 6) => _ = hash.expire_due(at as u64 / 8, usize::MAX, |_| {}),
         (Object::Hash(hash), 7..11) => _ = hash.set_expiry(name, Some(random.u64(1..9999)), 0),
         (Object::Hash(hash), _) => _ = hash.remove(name, 0),
         (Object::Zset(zset), 6) => zset.remove_range(at..len.min(at + 40)),

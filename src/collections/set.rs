@@ -18,7 +18,7 @@ const VISITED_FACTOR: usize = 16;
 
 /// An owned set.
 #[derive(Clone)]
-pub enum Set {
+pub(crate) enum Set {
     /// A small one.
     Packed {
         /// The members as packed elements, in insertion order.
@@ -32,7 +32,7 @@ pub enum Set {
 
 /// A reference to a set.
 #[derive(Clone, Copy)]
-pub enum SetRef<'a> {
+pub(crate) enum SetRef<'a> {
     /// A small one.
     Packed {
         /// The members as packed elements.
@@ -46,7 +46,7 @@ pub enum SetRef<'a> {
 
 /// A large set.
 #[derive(Clone)]
-pub struct BigSet {
+pub(crate) struct BigSet {
     members: Buckets<Members>,
     flags: u8,
 }
@@ -65,12 +65,12 @@ impl Default for Set {
 
 impl Set {
     /// Returns an empty set.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Set::Packed { bytes: Vec::new(), flags: 0 }
     }
 
     /// Returns a reference to the set.
-    pub fn as_ref(&self) -> SetRef<'_> {
+    pub(crate) fn as_ref(&self) -> SetRef<'_> {
         match self {
             Set::Packed { bytes, flags } => SetRef::Packed { bytes, flags: *flags },
             Set::Big(big) => SetRef::Big(big),
@@ -79,7 +79,7 @@ impl Set {
 
     /// Adds a member. Returns whether it is new. Redis would use a hash table for a set with a member that is not an
     /// integer, or with more than `intset_max` members (`set-max-intset-entries`).
-    pub fn add(&mut self, member: &[u8], intset_max: usize) -> bool {
+    pub(crate) fn add(&mut self, member: &[u8], intset_max: usize) -> bool {
         let size = pack::size_of(member.len());
         let len = match self {
             Set::Packed { bytes, flags } => {
@@ -114,7 +114,7 @@ impl Set {
     }
 
     /// Removes a member. Returns whether it existed.
-    pub fn remove(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         match self {
             Set::Packed { bytes, .. } => {
                 let Ok(range) = find(bytes, member) else { return false };
@@ -129,7 +129,7 @@ impl Set {
     }
 
     /// Removes a random member, each as likely as any other, and returns it.
-    pub fn pop(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn pop(&mut self) -> Option<Vec<u8>> {
         if let Set::Big(big) = self {
             let location = big.members.random()?;
             let member = element(big.members.get(location)).to_vec();
@@ -143,7 +143,7 @@ impl Set {
 
     /// Removes `count` random members, fewer than there are, and passes each to `taken`. Returns the memory of a large
     /// set if it is no longer needed.
-    pub fn pop_several(
+    pub(crate) fn pop_several(
         &mut self,
         count: usize,
         intset_max: usize,
@@ -187,7 +187,7 @@ fn selection(count: usize, len: usize) -> impl FnMut() -> bool {
 
 impl<'a> SetRef<'a> {
     /// Returns the number of members.
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         match self {
             SetRef::Packed { bytes, .. } => pack::skip(bytes, usize::MAX).0,
             SetRef::Big(big) => big.members.len(),
@@ -195,7 +195,7 @@ impl<'a> SetRef<'a> {
     }
 
     /// Returns whether there are none.
-    pub fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         match self {
             SetRef::Packed { bytes, .. } => bytes.is_empty(),
             SetRef::Big(big) => big.members.is_empty(),
@@ -203,13 +203,13 @@ impl<'a> SetRef<'a> {
     }
 
     /// Returns whether Redis would store the set as an `intset`, not as a hash table.
-    pub fn is_intset(self) -> bool {
+    pub(crate) fn is_intset(self) -> bool {
         let (SetRef::Packed { flags, .. } | SetRef::Big(&BigSet { flags, .. })) = self;
         flags & HASHTABLE == 0
     }
 
     /// Returns whether it has this member.
-    pub fn contains(self, member: &[u8]) -> bool {
+    pub(crate) fn contains(self, member: &[u8]) -> bool {
         match self {
             SetRef::Packed { bytes, .. } => find(bytes, member).is_ok(),
             SetRef::Big(big) => big.find(member).is_some(),
@@ -217,7 +217,7 @@ impl<'a> SetRef<'a> {
     }
 
     /// Returns the members, in no order.
-    pub fn iter(self) -> impl Iterator<Item = &'a [u8]> + Clone {
+    pub(crate) fn iter(self) -> impl Iterator<Item = &'a [u8]> + Clone {
         let (packed, big) = match self {
             SetRef::Packed { bytes, .. } => (bytes, None),
             SetRef::Big(big) => (&[][..], Some(big)),
@@ -227,7 +227,7 @@ impl<'a> SetRef<'a> {
 
     /// Visits the next members after a cursor, `count` or slightly more, and returns the next cursor: 0 at the end, as
     /// at the start. A small set is visited as a whole. See [`Buckets::scan`].
-    pub fn scan(self, cursor: u64, count: usize, mut visit: impl FnMut(&'a [u8])) -> u64 {
+    pub(crate) fn scan(self, cursor: u64, count: usize, mut visit: impl FnMut(&'a [u8])) -> u64 {
         match self {
             SetRef::Packed { bytes, .. } => {
                 pack::iter(bytes).for_each(visit);
@@ -238,7 +238,7 @@ impl<'a> SetRef<'a> {
     }
 
     /// Returns a random member: each is as likely as any other.
-    pub fn random(self) -> Option<&'a [u8]> {
+    pub(crate) fn random(self) -> Option<&'a [u8]> {
         match self {
             SetRef::Packed { bytes, .. } if !bytes.is_empty() => {
                 pack::iter(bytes).nth(fastrand::usize(..self.len()))
@@ -256,12 +256,12 @@ impl BigSet {
     }
 
     /// Returns the number of bytes that the set has from the allocator.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         allocated(size_of::<Self>()) + self.members.heap_bytes()
     }
 
     /// Frees a part of the set, in 0.1 ms at most. Returns whether there is more. The set is unusable afterwards.
-    pub fn free_slice(&mut self) -> bool {
+    pub(crate) fn free_slice(&mut self) -> bool {
         self.members.free_slice()
     }
 

@@ -21,15 +21,14 @@ mod varint;
 
 use super::pack::allocated;
 use crate::collections::relocate::{Cursor, Relocate};
-pub use block::{Entry, Fields};
-pub use delivery::{Claim, Claimed, GroupMut};
+pub(crate) use block::Entry;
+pub(crate) use delivery::{Claim, GroupMut};
 use group::Group;
 pub(crate) use group::Reclaimed;
-pub use group::{ConsumerInfo, GroupRef, Pending};
-pub use id::Id;
-pub use log::{BlockLimits, Keep, Log, NewId, NotAdded, NotSet};
+pub(crate) use group::{ConsumerInfo, GroupRef, Pending};
+pub(crate) use id::Id;
+pub(crate) use log::{BlockLimits, Keep, Log, NewId, NotAdded, NotSet};
 use names::Names;
-pub use value::Value;
 
 /// Maximum number of allocations that are freed at once.
 const SLICE: usize = 1000;
@@ -48,9 +47,9 @@ pub(crate) enum References {
 
 /// A stream: its entries, and its groups.
 #[derive(Clone, Default)]
-pub struct Stream {
+pub(crate) struct Stream {
     /// The entries.
-    pub log: Log,
+    pub(crate) log: Log,
     groups: Names<Group>,
     /// Memory of the groups.
     heap: usize,
@@ -60,22 +59,22 @@ pub struct Stream {
 
 impl Stream {
     /// Returns a stream without entries.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// Returns the number of bytes allocated on the heap, itself included.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         allocated(size_of::<Self>()) + self.log.heap_bytes() + self.heap
     }
 
     /// Returns the groups in the order of their names.
-    pub fn groups(&self) -> impl Iterator<Item = GroupRef<'_>> + Clone {
+    pub(crate) fn groups(&self) -> impl Iterator<Item = GroupRef<'_>> + Clone {
         self.groups.iter().map(|(name, group)| GroupRef { name, group, log: &self.log })
     }
 
     /// Returns the number of groups.
-    pub fn groups_len(&self) -> usize {
+    pub(crate) fn groups_len(&self) -> usize {
         self.groups.len()
     }
 
@@ -85,13 +84,13 @@ impl Stream {
     }
 
     /// Returns a reference to a group.
-    pub fn group(&self, name: &[u8]) -> Option<GroupRef<'_>> {
+    pub(crate) fn group(&self, name: &[u8]) -> Option<GroupRef<'_>> {
         let (name, group) = self.groups.get(self.groups.find(name)?)?;
         Some(GroupRef { name, group, log: &self.log })
     }
 
     /// Returns a mutable reference to a group.
-    pub fn group_mut(&mut self, name: &[u8]) -> Option<GroupMut<'_>> {
+    pub(crate) fn group_mut(&mut self, name: &[u8]) -> Option<GroupMut<'_>> {
         self.numbered_group_mut(self.groups.find(name)?)
     }
 
@@ -118,17 +117,17 @@ impl Stream {
     }
 
     /// Returns whether [`Stream::clean_up`] has something to do.
-    pub fn needs_cleanup(&self) -> bool {
+    pub(crate) fn needs_cleanup(&self) -> bool {
         self.needs_cleanup
     }
 
     /// Returns the memory that [`Stream::clean_up`] still has to free, at least.
-    pub fn garbage_bytes(&self) -> usize {
+    pub(crate) fn garbage_bytes(&self) -> usize {
         self.groups.iter().map(|(_, group)| group.pending.garbage_bytes()).sum()
     }
 
     /// Frees some entries that were pending for removed consumers, in about 0.1 ms.
-    pub fn clean_up(&mut self) {
+    pub(crate) fn clean_up(&mut self) {
         match self.groups.find_mut(|group| group.pending.needs_cleanup()) {
             Some(group) => group.pending.clean_up(&mut self.heap),
             None => self.needs_cleanup = false,
@@ -137,12 +136,12 @@ impl Stream {
 
     /// Adds a group that has read all entries up to `last`; `read` is their number, if known. Returns whether the name
     /// was free.
-    pub fn add_group(&mut self, name: &[u8], last: Id, read: Option<i64>) -> bool {
+    pub(crate) fn add_group(&mut self, name: &[u8], last: Id, read: Option<i64>) -> bool {
         self.groups.add(name, Group::new(last, read), &mut self.heap).is_some()
     }
 
     /// Deletes entries from the front, as [`Log::trim`] does. Returns how many, and what may take long to free.
-    pub fn trim(&mut self, keep: Keep, about: Option<u64>) -> (usize, Option<Self>) {
+    pub(crate) fn trim(&mut self, keep: Keep, about: Option<u64>) -> (usize, Option<Self>) {
         let log = self.log.trim(keep, about);
         // Trimming at each XADD removes a block at a time.
         let (len, is_long) = (log.len(), log.blocks() > 1);
@@ -199,7 +198,7 @@ impl Stream {
     }
 
     /// Removes a group. Returns it in a stream of its own, since it may take long to free.
-    pub fn remove_group(&mut self, name: &[u8]) -> Option<Self> {
+    pub(crate) fn remove_group(&mut self, name: &[u8]) -> Option<Self> {
         let group = self.groups.remove(name, &mut self.heap)?;
         let (mut removed, heap) = (Self::default(), group.heap_bytes());
         self.heap -= heap;
@@ -209,7 +208,7 @@ impl Stream {
     }
 
     /// Frees a part of it. Returns whether there is more. The stream is unusable afterwards.
-    pub fn free_slice(&mut self) -> bool {
+    pub(crate) fn free_slice(&mut self) -> bool {
         let mut budget = SLICE;
         self.log.free_slice(&mut budget)
             || self.groups.free_slice(

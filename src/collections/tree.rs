@@ -11,7 +11,6 @@
 mod change;
 mod cut;
 mod iter;
-mod markers;
 mod node;
 #[cfg(test)]
 mod tests;
@@ -22,11 +21,11 @@ use crate::collections::relocate::{Cursor, Relocate};
 use std::cmp::Ordering;
 use std::ops::Range;
 
-pub use iter::{Backwards, Iter, Pages};
+pub(crate) use iter::{Backwards, Pages};
 use node::{Below, Children};
 
 /// The format of a tree's records, and the size of its pages.
-pub trait Layout {
+pub(crate) trait Layout {
     /// Sort key of a record, of a few bytes. The tree stores the key of each page's first record, so that a search
     /// touches other pages only if keys are equal. A record's key is never less than that of a record before it.
     type Key: Copy + Ord;
@@ -71,7 +70,7 @@ const FREED: usize = 1 << 20;
 
 /// Where a record is, or would be. Valid until the tree changes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Position {
+pub(crate) struct Position {
     /// Which child, from the root down.
     path: [u8; LEVELS],
     /// Bytes before it in its page.
@@ -81,7 +80,7 @@ pub struct Position {
 }
 
 /// Records in order.
-pub struct Tree<L: Layout> {
+pub(crate) struct Tree<L: Layout> {
     root: Children<L::Key>,
     len: usize,
     heap: usize,
@@ -101,22 +100,22 @@ impl<L: Layout> Clone for Tree<L> {
 
 impl<L: Layout> Tree<L> {
     /// Returns the number of records.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns whether there is no record.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the number of bytes allocated on the heap, without the `Tree` itself.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.heap
     }
 
     /// Returns the record of a rank.
-    pub fn get(&self, rank: usize) -> Option<&[u8]> {
+    pub(crate) fn get(&self, rank: usize) -> Option<&[u8]> {
         let (page, index, _) = self.page(rank)?;
         let (record, _) = node::first::<L>(&page[L::skip(page, index).1..])?;
         Some(record)
@@ -140,12 +139,12 @@ impl<L: Layout> Tree<L> {
     }
 
     /// Returns the rank of the first record in the page that contains the record of this rank.
-    pub fn page_start(&self, rank: usize) -> usize {
+    pub(crate) fn page_start(&self, rank: usize) -> usize {
         rank - self.page(rank).map_or(0, |(_, before, _)| before)
     }
 
     /// Returns the record at a position. There is none at the end of a page, which [`Tree::find`] may return as `Err`.
-    pub fn at(&self, position: &Position) -> Option<&[u8]> {
+    pub(crate) fn at(&self, position: &Position) -> Option<&[u8]> {
         let mut children = &self.root;
         for &at in &position.path {
             match &children.get(usize::from(at))?.below {
@@ -160,7 +159,7 @@ impl<L: Layout> Tree<L> {
     }
 
     /// Returns the position of a rank, or the end if the rank is too large.
-    pub fn position(&self, rank: usize) -> Position {
+    pub(crate) fn position(&self, rank: usize) -> Position {
         let mut position = Position::default();
         let (mut children, mut total) = (&self.root, self.len);
         let mut rank = rank.min(total);
@@ -183,7 +182,7 @@ impl<L: Layout> Tree<L> {
     }
 
     /// Returns how many records are before a position.
-    pub fn rank(&self, position: &Position) -> usize {
+    pub(crate) fn rank(&self, position: &Position) -> usize {
         let mut rank = position.index;
         let mut children = &self.root;
         for &at in &position.path {
@@ -205,7 +204,7 @@ impl<L: Layout> Tree<L> {
     /// For an end of a range, `compare` never returns `Equal`. With keys of score and text: the first record with a
     /// score of at least `s` is found by the key `(s, least text)` and "less if its score is below `s`, else greater";
     /// the first one above `s` by `(s, greatest text)` and "less if its score is at most `s`, else greater".
-    pub fn find(
+    pub(crate) fn find(
         &self,
         key: L::Key,
         mut compare: impl FnMut(&[u8]) -> Ordering,
@@ -248,7 +247,7 @@ impl<L: Layout> Tree<L> {
     }
 
     /// Inserts a record before the one at a position.
-    pub fn insert(&mut self, position: &Position, record: L::Record<'_>) {
+    pub(crate) fn insert(&mut self, position: &Position, record: L::Record<'_>) {
         change::insert::<L>(
             &mut self.root,
             &position.path,
@@ -261,22 +260,22 @@ impl<L: Layout> Tree<L> {
     }
 
     /// Inserts a record before all others.
-    pub fn push_front(&mut self, record: L::Record<'_>) {
+    pub(crate) fn push_front(&mut self, record: L::Record<'_>) {
         self.insert(&Position::default(), record);
     }
 
     /// Appends a record.
-    pub fn push_back(&mut self, record: L::Record<'_>) {
+    pub(crate) fn push_back(&mut self, record: L::Record<'_>) {
         self.insert(&self.position(self.len), record);
     }
 
     /// Removes the record at a position.
-    pub fn remove(&mut self, position: &Position) {
+    pub(crate) fn remove(&mut self, position: &Position) {
         self.remove_some(position, 1);
     }
 
     /// Removes a range of ranks. For a large one, use [`Tree::cut`] and free the result in slices.
-    pub fn remove_range(&mut self, ranks: Range<usize>) {
+    pub(crate) fn remove_range(&mut self, ranks: Range<usize>) {
         let mut left = ranks.end.min(self.len).saturating_sub(ranks.start);
         if left > 256 {
             self.cut(ranks);
@@ -300,7 +299,7 @@ impl<L: Layout> Tree<L> {
 
     /// Removes the records for which `should_remove` returns true, out of those from a rank to the end of their page. Returns
     /// how many.
-    pub fn sift(&mut self, rank: usize, should_remove: impl FnMut(&[u8]) -> bool) -> usize {
+    pub(crate) fn sift(&mut self, rank: usize, should_remove: impl FnMut(&[u8]) -> bool) -> usize {
         let position = self.position(rank);
         self.remove_from(&position, |page, heap| {
             node::sift::<L>(page, heap, position.offset, should_remove)
@@ -319,7 +318,7 @@ impl<L: Layout> Tree<L> {
     }
 
     /// Replaces the record at a position. Does not check that the new one fits the order.
-    pub fn replace(&mut self, position: &Position, record: L::Record<'_>) {
+    pub(crate) fn replace(&mut self, position: &Position, record: L::Record<'_>) {
         let (path, offset) = (&position.path, position.offset);
         if change::replace::<L>(&mut self.root, path, offset, record, &mut self.heap) {
             change::flatten(&mut self.root, &mut self.heap);
@@ -332,7 +331,7 @@ impl<L: Layout> Tree<L> {
 
     /// Removes a range of ranks and returns it, to be read, freed in slices or dropped. Takes O(log n), plus a
     /// nanosecond or two for each page of the smaller part.
-    pub fn cut(&mut self, ranks: Range<usize>) -> Self {
+    pub(crate) fn cut(&mut self, ranks: Range<usize>) -> Self {
         let end = ranks.end.min(self.len);
         let start = ranks.start.min(end);
         let heap = &mut self.heap;
@@ -354,24 +353,19 @@ impl<L: Layout> Tree<L> {
     }
 
     /// Frees the last records, in a bounded number of pages and up to 0.1 ms. Returns whether there are more.
-    pub fn free_slice(&mut self) -> bool {
+    pub(crate) fn free_slice(&mut self) -> bool {
         let last = cut::last_slice(&self.root, false, &mut { FREED });
         self.cut(self.len - last..self.len);
         !self.is_empty()
     }
 
     /// Returns the bytes of the pages from a rank on: the first one begins at its record.
-    pub fn pages(&self, rank: usize) -> Pages<'_, L> {
+    pub(crate) fn pages(&self, rank: usize) -> Pages<'_, L> {
         Pages::new(self, rank)
     }
 
-    /// Returns the records of a range of ranks.
-    pub fn iter(&self, ranks: Range<usize>) -> Iter<'_, L> {
-        Iter::new(self, ranks)
-    }
-
     /// Returns the records of a range of ranks, the last one first.
-    pub fn iter_back(&self, ranks: Range<usize>) -> Backwards<'_, L> {
+    pub(crate) fn iter_back(&self, ranks: Range<usize>) -> Backwards<'_, L> {
         Backwards::new(self, ranks)
     }
 }

@@ -15,8 +15,8 @@ mod removed;
 #[cfg(test)]
 mod tests;
 
-pub use big::BigZset;
-pub use ends::{LexEnd, ScoreEnd};
+pub(crate) use big::BigZset;
+pub(crate) use ends::{LexEnd, ScoreEnd};
 
 use super::pack::{self, PACKED_MAX};
 use smallvec::SmallVec;
@@ -27,16 +27,16 @@ const SKIPLIST: u8 = 1;
 
 /// Up to these sizes, OBJECT ENCODING reports a set as a listpack. They have no other effect.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Members: `zset-max-listpack-entries`.
-    pub entries: usize,
+    pub(crate) entries: usize,
     /// Bytes of a member: `zset-max-listpack-value`.
-    pub value: usize,
+    pub(crate) value: usize,
 }
 
 /// A sorted set.
 #[derive(Clone)]
-pub enum Zset {
+pub(crate) enum Zset {
     /// A small one: members in order.
     Packed {
         /// The members with their scores.
@@ -55,7 +55,7 @@ pub enum Zset {
 
 /// A reference to a sorted set.
 #[derive(Clone, Copy)]
-pub enum ZsetRef<'a> {
+pub(crate) enum ZsetRef<'a> {
     /// A small one.
     Packed {
         /// As in [`Zset::Packed`].
@@ -80,12 +80,12 @@ impl Default for Zset {
 
 impl Zset {
     /// Returns an empty set.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Zset::Packed { bytes: Vec::new(), flags: 0 }
     }
 
     /// Returns a reference to the set.
-    pub fn as_ref(&self) -> ZsetRef<'_> {
+    pub(crate) fn as_ref(&self) -> ZsetRef<'_> {
         match self {
             Zset::Packed { bytes, flags } => ZsetRef::Packed { bytes, flags: *flags },
             Zset::Big { set, flags } => ZsetRef::Big { set, flags: *flags },
@@ -94,7 +94,7 @@ impl Zset {
 
     /// Sets a member's score to the result of `decide`, which gets the current score if the member exists. `None` and
     /// NaN leave the set unchanged.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         member: &[u8],
         limits: Limits,
@@ -131,7 +131,7 @@ impl Zset {
     }
 
     /// Removes a member. Returns whether it existed.
-    pub fn remove(&mut self, member: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         match self {
             Zset::Packed { bytes, .. } => {
                 let Some((range, _)) = packed::find(bytes, member) else { return false };
@@ -146,7 +146,7 @@ impl Zset {
     }
 
     /// Removes the members of a range of ranks. A long one leaves work for [`Zset::clean_up`].
-    pub fn remove_range(&mut self, ranks: Range<usize>) {
+    pub(crate) fn remove_range(&mut self, ranks: Range<usize>) {
         match self {
             Zset::Packed { bytes, .. } => pack::remove(bytes, packed::range(bytes, ranks)),
             Zset::Big { set, .. } => set.remove_range(ranks),
@@ -154,7 +154,7 @@ impl Zset {
     }
 
     /// Does a part of the work that was left, in about 0.1 ms.
-    pub fn clean_up(&mut self) {
+    pub(crate) fn clean_up(&mut self) {
         if let Zset::Big { set, .. } = self {
             set.clean_up();
         }
@@ -175,7 +175,7 @@ fn kept(flags: u8, score: f64) -> f64 {
 
 impl<'a> ZsetRef<'a> {
     /// Returns the number of members.
-    pub fn len(self) -> usize {
+    pub(crate) fn len(self) -> usize {
         match self {
             ZsetRef::Packed { bytes, .. } => packed::len(bytes),
             ZsetRef::Big { set, .. } => set.len(),
@@ -183,7 +183,7 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns whether there are none.
-    pub fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         match self {
             ZsetRef::Packed { bytes, .. } => bytes.is_empty(),
             ZsetRef::Big { set, .. } => set.len() == 0,
@@ -191,12 +191,12 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns whether [`Zset::clean_up`] has something to do.
-    pub fn needs_cleanup(self) -> bool {
+    pub(crate) fn needs_cleanup(self) -> bool {
         matches!(self, ZsetRef::Big { set, .. } if !set.removed.is_empty())
     }
 
     /// Returns the memory of removed members that [`Zset::clean_up`] still has to free.
-    pub fn garbage_bytes(self) -> usize {
+    pub(crate) fn garbage_bytes(self) -> usize {
         match self {
             ZsetRef::Packed { .. } => 0,
             ZsetRef::Big { set, .. } => set.removed.heap_bytes(),
@@ -204,13 +204,13 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns the encoding that OBJECT ENCODING reports.
-    pub fn encoding(self) -> &'static str {
+    pub(crate) fn encoding(self) -> &'static str {
         let (ZsetRef::Packed { flags, .. } | ZsetRef::Big { flags, .. }) = self;
         if flags & SKIPLIST == 0 { "listpack" } else { "skiplist" }
     }
 
     /// Returns the score of a member.
-    pub fn score(self, member: &[u8]) -> Option<f64> {
+    pub(crate) fn score(self, member: &[u8]) -> Option<f64> {
         match self {
             ZsetRef::Packed { bytes, .. } => packed::find(bytes, member).map(|found| found.1),
             ZsetRef::Big { set, .. } => set.find(member).map(|found| found.score),
@@ -218,7 +218,7 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns the rank of a member, counted from the least one, and its score.
-    pub fn rank(self, member: &[u8]) -> Option<(usize, f64)> {
+    pub(crate) fn rank(self, member: &[u8]) -> Option<(usize, f64)> {
         match self {
             ZsetRef::Packed { bytes, .. } => packed::iter(bytes)
                 .enumerate()
@@ -228,14 +228,14 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns the ranks of the members with scores in a range.
-    pub fn by_score(self, min: ScoreEnd, max: ScoreEnd) -> Range<usize> {
+    pub(crate) fn by_score(self, min: ScoreEnd, max: ScoreEnd) -> Range<usize> {
         let start = self.count_below(min.score, min.is_excluded);
         start..self.count_below(max.score, !max.is_excluded).max(start)
     }
 
     /// Returns the ranks of the members in a range, provided that all have the same score and so are in order. If not,
     /// the result is arbitrary, as in Redis.
-    pub fn by_lex(self, min: LexEnd<'_>, max: LexEnd<'_>) -> Range<usize> {
+    pub(crate) fn by_lex(self, min: LexEnd<'_>, max: LexEnd<'_>) -> Range<usize> {
         let count = |end, with_excluded: bool| match end {
             LexEnd::Least => 0,
             LexEnd::Included(member) => self.count_up_to(member, !with_excluded),
@@ -285,7 +285,7 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns the members of a range of ranks with their scores.
-    pub fn iter(self, ranks: Range<usize>) -> impl Iterator<Item = (&'a [u8], f64)> {
+    pub(crate) fn iter(self, ranks: Range<usize>) -> impl Iterator<Item = (&'a [u8], f64)> {
         match self {
             ZsetRef::Packed { bytes, .. } => {
                 Either::Packed(packed::iter(bytes).skip(ranks.start).take(ranks.len()))
@@ -295,7 +295,7 @@ impl<'a> ZsetRef<'a> {
     }
 
     /// Returns the members of a range of ranks with their scores, the last one first.
-    pub fn iter_back(self, ranks: Range<usize>) -> impl Iterator<Item = (&'a [u8], f64)> {
+    pub(crate) fn iter_back(self, ranks: Range<usize>) -> impl Iterator<Item = (&'a [u8], f64)> {
         match self {
             ZsetRef::Packed { .. } => {
                 let members: SmallVec<[_; 16]> = self.iter(ranks).collect();
@@ -307,7 +307,12 @@ impl<'a> ZsetRef<'a> {
 
     /// Visits the next members after a cursor, `count` or slightly more, and returns the next cursor: 0 at the end, as
     /// at the start. A complete scan visits every member that exists throughout, even if its score changes.
-    pub fn scan(self, cursor: u64, count: usize, mut visit: impl FnMut(&'a [u8], f64)) -> u64 {
+    pub(crate) fn scan(
+        self,
+        cursor: u64,
+        count: usize,
+        mut visit: impl FnMut(&'a [u8], f64),
+    ) -> u64 {
         match self {
             ZsetRef::Packed { bytes, .. } => {
                 packed::iter(bytes).for_each(|(member, score)| visit(member, score));

@@ -8,7 +8,7 @@ use crate::spec::{Apart, Each, Merge};
 use crate::state::Topic;
 
 /// Checks a request.
-pub type Check = fn(Args<'_>) -> Result<(), Error>;
+pub(crate) type Check = fn(Args<'_>) -> Result<(), Error>;
 
 /// How a command runs if its keys are on several nodes and depend on each other. Transactions
 /// (`coordinator/transaction/across.rs`) and imports (`tools/import/across.rs`) choose their steps by it.

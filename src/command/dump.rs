@@ -43,7 +43,7 @@ pub(super) fn dump(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let format = stream_format(cx.server);
-    match cx.keyspace.inspect(key(args), Access::Read) {
+    match cx.keyspace.view(key(args), Access::Read) {
         Some(view) => reply.bulk_shared(&payload(view.value, format)?),
         None => reply.null(),
     }
@@ -58,7 +58,7 @@ pub(super) fn dump_limited(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let bytes_max = number(args.at(3))?;
-    match cx.keyspace.inspect(args.at(2), Access::Read) {
+    match cx.keyspace.view(args.at(2), Access::Read) {
         Some(view) if view.charged as u64 > bytes_max => return Err(TOO_LARGE),
         Some(view) => reply.bulk_shared(&payload(view.value, StreamFormat::Old)?),
         None => reply.null(),

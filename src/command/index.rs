@@ -10,15 +10,15 @@ const EMPTY: u16 = u16::MAX;
 const BUCKETS: usize = 1024;
 
 /// A row, with data derived from its position in the table.
-pub struct Numbered {
+pub(crate) struct Numbered {
     /// Numbers commands and subcommands from 0, for statistics.
-    pub id: u16,
+    pub(crate) id: u16,
     /// The row.
-    pub row: &'static Command,
+    pub(crate) row: &'static Command,
     /// `config|get` for a subcommand.
-    pub full_name: &'static str,
+    pub(crate) full_name: &'static str,
     /// Whether a node needs only the lock of its first key to execute it.
-    pub is_single_key: bool,
+    pub(crate) is_single_key: bool,
     /// Whether a connection passes it straight to its service, if the client has no restrictions.
     pub(crate) is_plain: bool,
 }
@@ -52,7 +52,7 @@ impl Numbered {
 }
 
 /// The row of a request.
-pub type Found = &'static Numbered;
+pub(crate) type Found = &'static Numbered;
 
 /// The rows of a table, numbered and by name.
 pub(super) struct Index {

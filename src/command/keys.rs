@@ -166,7 +166,7 @@ pub(super) fn copy(
     cx.keyspace.db = target_db;
     let is_free = replace || !cx.keyspace.contains(target);
     cx.keyspace.db = source_db;
-    let found = cx.keyspace.inspect(source, Access::Read).filter(|_| is_free).map(|view| {
+    let found = cx.keyspace.view(source, Access::Read).filter(|_| is_free).map(|view| {
         let copy = match view.value {
             // `Form::Single` would make the copy of a counter a plain string.
             ValueRef::Str(string)
@@ -324,7 +324,7 @@ pub(super) fn object_encoding(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    match cx.keyspace.inspect(args.at(2), Access::Inspect) {
+    match cx.keyspace.view(args.at(2), Access::Inspect) {
         Some(view) => reply.bulk(encoding(view.value, view.form).as_bytes()),
         None => reply.null(),
     }
@@ -339,7 +339,7 @@ pub(super) fn object_refcount(
     let budget = cx.keyspace.store().map(|store| (store.budget.limit(), store.budget.policy()));
     // With a memory limit, Redis does not share integers under these policies: each object stores its own access data.
     let shares = budget.is_none_or(|(limit, policy)| limit == 0 || !policy.observes_keys());
-    match cx.keyspace.inspect(args.at(2), Access::Inspect) {
+    match cx.keyspace.view(args.at(2), Access::Inspect) {
         Some(view) => {
             let is_small = |bytes: Str<'_>| is_small_integer(&bytes, view.form);
             let is_shared = shares && view.value.string().is_ok_and(is_small);

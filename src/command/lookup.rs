@@ -8,7 +8,7 @@ use crate::spec::Entry;
 use crate::state::{NodeHandle, Queue};
 
 /// Returns every command and subcommand, by id.
-pub fn all() -> &'static [Numbered] {
+pub(crate) fn all() -> &'static [Numbered] {
     &INDEX.rows
 }
 
@@ -25,13 +25,13 @@ pub fn entries() -> &'static [Entry] {
 /// The row of the previous request of a connection, since the next one often has the same. Measured at pipeline 64,
 /// together with a cheaper clock reading: 4 % fewer instructions.
 #[derive(Default)]
-pub struct LastCommand(Option<Found>);
+pub(crate) struct LastCommand(Option<Found>);
 
 impl LastCommand {
     /// Returns the row of a request if it is valid, as [`lookup`] does. `is_alike` says whether the name and the number
     /// of arguments are the same as in the previous request.
     #[inline]
-    pub fn lookup(&mut self, args: Args<'_>, is_alike: bool) -> Option<Found> {
+    pub(crate) fn lookup(&mut self, args: Args<'_>, is_alike: bool) -> Option<Found> {
         if is_alike && self.0.is_some() { self.0 } else { self.lookup_other(args) }
     }
 
@@ -48,7 +48,7 @@ impl LastCommand {
 /// # Errors
 ///
 /// Redis's text for an unknown command or subcommand, or for a wrong number of arguments.
-pub fn lookup(args: Args<'_>) -> Result<Found, Error> {
+pub(crate) fn lookup(args: Args<'_>) -> Result<Found, Error> {
     INDEX.lookup(args)
 }
 

@@ -49,7 +49,7 @@ fn pack(view: &KeyView<'_>, frequency: Option<u8>, now: u64) -> Bytes {
 /// Returns the parcel of a key, if it exists.
 pub(crate) fn parcel_of(keyspace: &mut Keyspace<'_>, key: &[u8]) -> Option<Bytes> {
     let now = keyspace.now;
-    keyspace.inspect(key, Access::Measure).map(|view| pack(&view, None, now))
+    keyspace.view(key, Access::Measure).map(|view| pack(&view, None, now))
 }
 
 fn unpack(mut parcel: &[u8]) -> Option<(Header, &[u8])> {
@@ -106,7 +106,7 @@ pub(super) fn fetch(
         describe(reply, outline.value.kind(), bytes, None);
         return Ok(());
     }
-    let Some(view) = cx.keyspace.inspect(args.at(2), access) else {
+    let Some(view) = cx.keyspace.view(args.at(2), access) else {
         reply.null();
         return Ok(());
     };

@@ -5,7 +5,7 @@ use crate::resp::{Args, Error, Proto, Reply};
 use crate::spec::{Group, Keys, Lock, Route, Spec, flag};
 use crate::state::{BlockingRequest, Server, Session};
 use crate::stats::clock::unix_at;
-use crate::store::{self, Keyspace, Value};
+use crate::store::{self, Keyspace, ValueRef};
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ const SHARD_FULL: Error = Error::new(
 /// A command, or a subcommand of a container such as CONFIG. Dereferences to its [`Spec`].
 pub struct Command {
     /// The specification.
-    pub spec: Spec,
+    pub(crate) spec: Spec,
     /// The functions that execute it.
-    pub run: Run,
+    pub(crate) run: Run,
     /// The subcommands, if it is a container.
     pub subcommands: &'static [Command],
     pub(crate) across: Across,
@@ -124,7 +124,7 @@ pub(super) const fn all_with<const N: usize>(flag: u64, mut rows: [Command; N]) 
 
 /// The function that executes a command. An `Err` becomes the error reply, so the function must not have written
 /// anything before.
-pub type Handler = fn(&mut Context<'_, '_>, Args<'_>, &mut Reply<'_>) -> Result<(), Error>;
+pub(crate) type Handler = fn(&mut Context<'_, '_>, Args<'_>, &mut Reply<'_>) -> Result<(), Error>;
 
 impl From<store::Error> for Error {
     fn from(error: store::Error) -> Self {
@@ -137,34 +137,34 @@ impl From<store::Error> for Error {
 }
 
 /// The functions that execute a command.
-pub struct Run {
+pub(crate) struct Run {
     /// Executes the command.
-    pub handler: Handler,
+    pub(crate) handler: Handler,
     /// Tells how it changes the session for later commands of a transaction, if it does.
-    pub follow: Option<Follow>,
+    pub(crate) follow: Option<Follow>,
     /// The number of bytes that it may write beyond the size of its arguments, if any.
-    pub growth: Option<Growth>,
+    pub(crate) growth: Option<Growth>,
     /// Builds the reply from the values of the keys, if a coordinator can do so for keys on several nodes.
-    pub combine: Option<Combine>,
+    pub(crate) combine: Option<Combine>,
     /// Returns an error if it may need keys of other slots than that of its arguments.
-    pub check_slots: Option<Check>,
+    pub(crate) check_slots: Option<Check>,
     /// Returns what the client blocks on if the handler has replied with nothing, outside of a transaction.
-    pub wait: Option<Wait>,
+    pub(crate) wait: Option<Wait>,
     /// How it identifies the script, if it runs one.
-    pub runs: Option<Runs>,
+    pub(crate) runs: Option<Runs>,
     /// Starts it, if it may take long: it then runs in short steps. Within EXEC, the handler executes it as a whole.
-    pub walk: Option<Start>,
+    pub(crate) walk: Option<Start>,
     /// Executes the next requests of a pipeline together, if they have the same command and channel as one that the
     /// handler has just executed.
-    pub burst: Option<Burst>,
+    pub(crate) burst: Option<Burst>,
 }
 
 /// Publishes several messages to a channel: see [`crate::state::Channels::publish_all`]. Returns the reply to each.
-pub type Burst = fn(&Server, &[u8], &[&[u8]]) -> u64;
+pub(crate) type Burst = fn(&Server, &[u8], &[&[u8]]) -> u64;
 
 /// How the first argument of a request identifies its script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Runs {
+pub(crate) enum Runs {
     /// By its text.
     Text,
     /// By its digest; the command of this name takes the text instead.
@@ -175,54 +175,55 @@ pub enum Runs {
 
 /// The part of a session that decides how the next command is executed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PredictedSession {
+pub(crate) struct PredictedSession {
     /// The database.
-    pub db: u8,
+    pub(crate) db: u8,
     /// The protocol version of the reply.
-    pub proto: Proto,
+    pub(crate) proto: Proto,
 }
 
 /// Changes the predicted session as the command would, without executing it. Transactions are planned this way
 /// before any of their commands runs.
-pub type Follow = fn(&Server, Args<'_>, &mut PredictedSession);
+pub(crate) type Follow = fn(&Server, Args<'_>, &mut PredictedSession);
 
 /// Builds the reply to a request from the values of its keys, in the order of the row's key ranges.
-pub type Combine = fn(&[Option<Value<'_>>], Args<'_>, &mut Reply<'_>) -> Result<(), Error>;
+pub(crate) type Combine =
+    fn(&[Option<ValueRef<'_>>], Args<'_>, &mut Reply<'_>) -> Result<(), Error>;
 
 /// What a request blocks on.
-pub struct Waits {
+pub(crate) struct Waits {
     /// The timeout, if any.
-    pub timeout: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
     /// The request and the keys that it waits for.
-    pub request: BlockingRequest,
+    pub(crate) request: BlockingRequest,
 }
 
 impl Waits {
     /// About how much memory a blocked request takes for each of its keys, in bytes.
-    pub const KEY_BYTES: usize = 400;
+    pub(crate) const KEY_BYTES: usize = 400;
 }
 
 /// Returns what a request blocks on, if it blocks, or the error if its timeout or number of keys is invalid.
-pub type Wait = fn(Args<'_>) -> Result<Option<Waits>, Error>;
+pub(crate) type Wait = fn(Args<'_>) -> Result<Option<Waits>, Error>;
 
 /// Returns how many bytes a command may write beyond the size of its arguments, without executing it.
-pub type Growth = fn(&Server, &mut Keyspace<'_>, Args<'_>) -> usize;
+pub(crate) type Growth = fn(&Server, &mut Keyspace<'_>, Args<'_>) -> usize;
 
 /// The environment of handlers during one request, including its transaction or script: see `command/executor.rs`.
-pub struct Context<'a, 's> {
+pub(crate) struct Context<'a, 's> {
     /// The server it runs on.
-    pub server: &'a Server,
+    pub(crate) server: &'a Server,
     /// The client's session.
-    pub session: &'a mut Session,
+    pub(crate) session: &'a mut Session,
     /// The locked part of the store.
-    pub keyspace: &'a mut Keyspace<'s>,
+    pub(crate) keyspace: &'a mut Keyspace<'s>,
     /// The written keys on which clients are blocked. These are served at the end of the request.
     pub(crate) ready: Vec<Vec<u8>>,
 }
 
 impl<'a, 's> Context<'a, 's> {
     /// Creates the environment of a request.
-    pub fn new(
+    pub(crate) fn new(
         server: &'a Server,
         session: &'a mut Session,
         keyspace: &'a mut Keyspace<'s>,
@@ -231,7 +232,7 @@ impl<'a, 's> Context<'a, 's> {
     }
 
     /// Returns the current time, in Unix milliseconds without the steps of the system's clock since the start.
-    pub fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.keyspace.now
     }
 
@@ -242,7 +243,7 @@ impl<'a, 's> Context<'a, 's> {
 }
 
 /// A command that runs in steps.
-pub trait Walk {
+pub(crate) trait Walk {
     /// Continues for about 0.1 ms. Returns whether it is done. `keyspace` has all shards locked (within EXEC) or none;
     /// in that case, the step locks the shards that it needs.
     fn step(&mut self, keyspace: &mut Keyspace<'_>) -> bool;
@@ -252,7 +253,7 @@ pub trait Walk {
 }
 
 /// Starts a command that runs in steps.
-pub type Start = fn(&mut Context<'_, '_>, Args<'_>) -> Result<Box<dyn Walk>, Error>;
+pub(crate) type Start = fn(&mut Context<'_, '_>, Args<'_>) -> Result<Box<dyn Walk>, Error>;
 
 impl Command {
     /// Returns whether running a request twice could differ from running it once: it may write, publish or take a lease.

@@ -9,7 +9,7 @@ use super::row::Context;
 use crate::cluster::{ClusterHandle, Fence};
 use crate::resp::Error;
 use crate::slot::Rules;
-use crate::store::{KeyVisitor, Keyspace, SlotCursor};
+use crate::store::{Keyspace, SlotCursor, Visitor};
 use std::sync::Arc;
 
 const NO_MEMBER: Error =
@@ -52,7 +52,7 @@ impl SlotScan {
     }
 
     /// Visits the next few keys.
-    pub(super) fn visit(&mut self, keyspace: &mut Keyspace<'_>, visitor: &mut impl KeyVisitor) {
+    pub(super) fn visit(&mut self, keyspace: &mut Keyspace<'_>, visitor: &mut impl Visitor) {
         if !self.is_over() {
             keyspace.visit_keys_in_slot(&mut self.position, visitor);
         }

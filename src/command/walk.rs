@@ -6,7 +6,7 @@ use super::slot_scan::SlotScan;
 use crate::glob::{Pattern, Progress};
 use crate::resp::{Args, Error, Output, Reply};
 use crate::state::Server;
-use crate::store::{Glimpse, KeyVisitor, Keyspace, RandomKey, SHARDS, ScanCursor, Str};
+use crate::store::{Glimpse, Keyspace, RandomKey, SHARDS, ScanCursor, Str, Visitor};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Maximum number of pattern matching steps in one step of a walk: about 0.1 ms.
@@ -181,7 +181,7 @@ impl Collect {
     }
 }
 
-impl KeyVisitor for Collect {
+impl Visitor for Collect {
     fn visit(&mut self, visited: Glimpse<'_>) {
         self.visited += 1;
         let kind = visited.kind().name().as_bytes();

@@ -39,9 +39,9 @@ pub enum Kind {
 
 /// The highest values of `proto-max-bulk-len` and `client-query-buffer-limit`. A node applies these to the links of
 /// coordinators, which have their own limits: an error would close a link that many clients share.
-pub const BULK_BYTES_MAX: u64 = 1 << 30;
+pub(crate) const BULK_BYTES_MAX: u64 = 1 << 30;
 /// See [`BULK_BYTES_MAX`].
-pub const REQUEST_BYTES_MAX: u64 = 4_000_000_000;
+pub(crate) const REQUEST_BYTES_MAX: u64 = 4_000_000_000;
 
 /// Which servers a parameter belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,7 +86,7 @@ pub enum Effect {
 #[derive(Clone, Copy)]
 pub struct Param {
     /// Its index in [`super::PARAMS`].
-    pub index: usize,
+    pub(crate) index: usize,
     /// Its name on the command line (`--name`), in the environment (`LARDER_NAME`) and for CONFIG.
     pub name: &'static str,
     /// Its older name for CONFIG; empty if it has none.
@@ -107,12 +107,12 @@ pub struct Param {
 
 impl Param {
     /// Returns the names by which CONFIG knows it.
-    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         [self.name, self.alias].into_iter().filter(|name| !name.is_empty())
     }
 
     /// Returns whether it can be set on the command line and in the environment.
-    pub fn is_flag(&self) -> bool {
+    pub(crate) fn is_flag(&self) -> bool {
         matches!(self.access, Access::RunTime | Access::Start)
     }
 

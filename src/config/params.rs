@@ -13,11 +13,6 @@ use crate::dump::rdb_writer::FieldTtls;
 use crate::slot::Rules;
 use crate::store::{Exemptions, Policy};
 
-/// `enable-debug-command` is `yes`.
-pub const DEBUG_YES: u64 = DebugAccess::Everybody as u64;
-/// `enable-debug-command` is `local`.
-pub const DEBUG_LOCAL: u64 = DebugAccess::Local as u64;
-
 /// Redis's default; the class `slave` only exists for tools that read it.
 const OUTPUT_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60";
 
@@ -51,7 +46,7 @@ macro_rules! table {
 
 impl Param {
     /// Returns whether its value must not be logged.
-    pub fn is_secret(&self) -> bool {
+    pub(crate) fn is_secret(&self) -> bool {
         matches!(self.kind, Kind::Secret) || self.has(Secret)
     }
 

@@ -71,6 +71,6 @@ impl SavedPassword {
 ///
 /// # Errors
 /// The file cannot be read, or is empty.
-pub fn read_secret(path: &str) -> Result<String> {
+pub(crate) fn read_secret(path: &str) -> Result<String> {
     Ok(SavedPassword::read(path)?.password)
 }

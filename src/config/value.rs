@@ -7,7 +7,7 @@ use crate::store::usage::Separator;
 
 /// Parses a number of bytes: `100`, `1k` = 1000, `1kb` = 1024, likewise `m`, `mb`, `g`, `gb`, in any case. Also accepts
 /// the output of [`format_size`], such as `1.5gb`, and `512Mi`, `512MiB`, `512 MB` and `1tb`, which Redis does not.
-pub fn parse_size(text: &str) -> Option<u64> {
+pub(crate) fn parse_size(text: &str) -> Option<u64> {
     let (digits, unit) = split_size(text);
     let unit = match unit.trim_start() {
         "ki" | "kib" => 1 << 10,
@@ -28,7 +28,7 @@ pub fn parse_size(text: &str) -> Option<u64> {
 }
 
 /// Formats a size in the largest unit that gives at least 1: `256mb`, `1.5gb`.
-pub fn format_size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     for (unit, name) in [(1u64 << 30, "gb"), (1 << 20, "mb"), (1 << 10, "kb")] {
         if bytes >= unit {
             return if bytes.is_multiple_of(unit) {
@@ -282,13 +282,13 @@ pub(super) fn hostname(text: &str) -> Result<String, String> {
 
 /// Limits for unsent output, beyond which a client is closed; 0 means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct OutputLimit {
+pub(crate) struct OutputLimit {
     /// The client is closed at once above this many bytes.
-    pub hard: u64,
+    pub(crate) hard: u64,
     /// The client is closed if it stays above this many bytes for `soft_s`.
-    pub soft: u64,
+    pub(crate) soft: u64,
     /// The time for the soft limit, in seconds.
-    pub soft_s: u64,
+    pub(crate) soft_s: u64,
 }
 
 /// Updates the classes in `current` that `text` names. Errors have the wording of Redis.

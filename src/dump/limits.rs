@@ -5,15 +5,15 @@ use crate::collections::{hash, zset};
 /// The maximum size of a value, and the sizes up to which Redis would use compact encodings, which OBJECT ENCODING
 /// reports.
 #[derive(Clone, Copy)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Size of a stream, in bytes. Compressed strings may take a quarter of it in total: the value contains them again.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// Number of integers in a set.
-    pub intset: usize,
+    pub(crate) intset: usize,
     /// The sizes of a hash.
-    pub hash: hash::ListpackMax,
+    pub(crate) hash: hash::ListpackMax,
     /// The sizes of a sorted set.
-    pub zset: zset::Limits,
+    pub(crate) zset: zset::Limits,
 }
 
 impl Default for Limits {

@@ -6,7 +6,7 @@ use std::ops::Deref;
 
 /// Why a payload cannot be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unreadable {
+pub(crate) enum Unreadable {
     /// It is damaged, or has a later version.
     Footer,
     /// Its content is invalid, or has an unknown type.

@@ -6,34 +6,35 @@ use crate::collections::hash::Entry;
 use crate::collections::stream::Id;
 use crate::collections::{Collection, End, Hash, List, Set, Zset};
 use crate::store::Str;
-use crate::store::Value;
+use crate::store::ValueRef;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 /// Returns a value as text; unordered elements are sorted.
 fn shown(decoded: &OwnedValue) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let mut elements: Vec<String> = match plain(decoded) {
-        Value::Str(bytes) => return text(&bytes),
-        Value::Collection(Collection::List(list)) => {
+    let mut elements: Vec<String> = match decoded.value() {
+        ValueRef::Str(bytes) => return text(&bytes),
+        ValueRef::Collection(Collection::List(list)) => {
             return list.iter(0..list.len()).map(text).collect::<Vec<_>>().join(" ");
         }
-        Value::Collection(Collection::Set(set)) => set.iter().map(text).collect(),
-        Value::Collection(Collection::Hash(hash)) => {
+        ValueRef::Collection(Collection::Set(set)) => set.iter().map(text).collect(),
+        ValueRef::Collection(Collection::Hash(hash)) => {
             let time = |entry: &Entry<'_>| {
                 entry.expires_at.map_or_else(String::new, |time| format!("@{time}"))
             };
             let fields = hash.iter(0);
             fields.map(|e| format!("{}:{}{}", text(e.field), text(e.value), time(&e))).collect()
         }
-        Value::Collection(Collection::Zset(zset)) => {
+        ValueRef::Collection(Collection::Zset(zset)) => {
             let members = zset.iter(0..zset.len());
             members.map(|(member, score)| format!("{}:{score:?}", text(member))).collect()
         }
-        Value::Collection(Collection::Stream(stream)) => {
+        ValueRef::Collection(Collection::Stream(stream)) => {
             let entries = stream.log.range(Id::ZERO, Id::MAX);
             return entries.map(|entry| entry.id.to_string()).collect::<Vec<_>>().join(" ");
         }
+        ValueRef::Extension(_) => panic!("neither a string nor a collection"),
     };
     elements.sort();
     elements.join(" ")
@@ -43,20 +44,12 @@ fn decoded(payload: &[u8]) -> Result<OwnedValue, Unreadable> {
     Ok(decode_or_explain(payload, Limits::default())?)
 }
 
-fn encode(value: Value<'_>) -> Vec<u8> {
-    encode_as(value.into(), StreamFormat::Old).0
+fn encode(value: ValueRef<'_>) -> Vec<u8> {
+    encode_as(value, StreamFormat::Old).0
 }
 
 fn owned(collection: Object) -> OwnedValue {
     OwnedValue::Object(AnyObject::Collection(collection))
-}
-
-fn plain(value: &OwnedValue) -> Value<'_> {
-    match value {
-        OwnedValue::Str(string) => Value::Str(string.into()),
-        OwnedValue::Object(AnyObject::Collection(object)) => Value::Collection(object.as_ref()),
-        OwnedValue::Object(AnyObject::Extension(_)) => panic!("neither a string nor a collection"),
-    }
 }
 
 /// Written by redis-server 7.0.15; those of version 6 are in older formats, which 7.0.15 can read.
@@ -152,7 +145,7 @@ fn strings_are_written_as_redis_server_does() {
         (b"300", b"\x00\xc1,\x01\n\x00\x95Ba\xf2e\x82\\\x10"),
         (b"2147483647", b"\x00\xc2\xff\xff\xff\x7f\n\x00,t\xe5\x9e\xe0.\xad\xa1"),
     ] {
-        assert_eq!(encode(Value::Str(text.into())), payload);
+        assert_eq!(encode(ValueRef::Str(text.into())), payload);
     }
 }
 
@@ -164,15 +157,17 @@ fn large_sorted_sets_keep_negative_zeros() {
     for member in 0..=most {
         zset.update(member.to_string().as_bytes(), limits, |_| Some(-0.0));
     }
-    let back = decoded(&encode(plain(&owned(Object::Zset(zset))))).unwrap();
-    let Value::Collection(Collection::Zset(back)) = back.value() else { panic!("no sorted set") };
+    let back = decoded(&encode(owned(Object::Zset(zset)).value())).unwrap();
+    let ValueRef::Collection(Collection::Zset(back)) = back.value() else {
+        panic!("no sorted set")
+    };
     assert_eq!(back.len(), most + 1);
     assert!(back.iter(0..back.len()).all(|(_, score)| score.is_sign_negative()));
 }
 
 #[test]
 fn what_is_damaged_or_unknown() {
-    let good = encode(Value::Str(Str::Slice(b"value")));
+    let good = encode(ValueRef::Str(Str::Slice(b"value")));
     for at in 0..good.len() {
         let mut damaged = good.clone();
         damaged[at] ^= 1;
@@ -227,7 +222,7 @@ proptest! {
     #[test]
     fn what_is_written_reads_back(elements in elements()) {
         for value in values(&elements) {
-            let back = decoded(&encode(plain(&value))).expect("a valid payload");
+            let back = decoded(&encode(value.value())).expect("a valid payload");
             prop_assert_eq!(shown(&back), shown(&value));
         }
     }

@@ -41,7 +41,7 @@ fn analyze(series: &Series, now_s: u64) -> Analysis {
 }
 
 /// Returns the report of LATENCY DOCTOR.
-pub fn latency(server: &Server, now_s: u64) -> String {
+pub(crate) fn latency(server: &Server, now_s: u64) -> String {
     let threshold_ms = server.config.number_of(Setting::LatencyMonitorThreshold);
     let events = server.events.latest();
     if events.is_empty() {
@@ -119,7 +119,7 @@ struct Memory {
 }
 
 /// Returns the report of MEMORY DOCTOR.
-pub fn memory(server: &Server, keyspace: &Keyspace<'_>) -> String {
+pub(crate) fn memory(server: &Server, keyspace: &Keyspace<'_>) -> String {
     let Some(budget) = keyspace.store().map(|store| &store.budget) else { return String::new() };
     let clients = server.clients.all();
     let buffered: u64 =

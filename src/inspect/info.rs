@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The sections in their order, and whether `INFO` without an argument shows them. Own sections come last: some tools
 /// look for the first occurrence of a field's name.
-pub const SECTIONS: &[(&str, bool)] = &[
+pub(crate) const SECTIONS: &[(&str, bool)] = &[
     ("server", true),
     ("clients", true),
     ("memory", true),
@@ -35,7 +35,7 @@ pub(crate) const SECTIONS_OF_NODES: [&str; 5] =
     ["memory", "persistence", "stats", "keyspace", "nodes"];
 
 /// Returns the sections requested by the arguments of INFO.
-pub fn wanted<'a>(names: impl Iterator<Item = &'a [u8]> + Clone) -> Vec<&'static str> {
+pub(crate) fn wanted<'a>(names: impl Iterator<Item = &'a [u8]> + Clone) -> Vec<&'static str> {
     let asked = |word: &str| names.clone().any(|name| name.eq_ignore_ascii_case(word.as_bytes()));
     let default = names.clone().next().is_none() || asked("default");
     let all = asked("all") || asked("everything");
@@ -44,14 +44,9 @@ pub fn wanted<'a>(names: impl Iterator<Item = &'a [u8]> + Clone) -> Vec<&'static
     sections.map(|(name, _)| *name).collect()
 }
 
-/// Returns the sections of this server; a coordinator adds `# Nodes` when it has asked its nodes.
-pub fn render(server: &Server, keyspace: &Keyspace<'_>, sections: &[&str]) -> String {
-    render_with(server, server, keyspace, sections)
-}
-
-/// Does the same with the keys, memory and files of `node`. A script at a node of `larder server` thus sees the server
-/// that its client has connected to.
-pub(crate) fn render_with(
+/// Returns the sections of `server`, with the keys, memory and files of `node`. A script at a node of `larder server` thus
+/// sees the server that its client has connected to. A coordinator adds `# Nodes` when it has asked its nodes.
+pub(crate) fn render(
     server: &Server,
     node: &Server,
     keyspace: &Keyspace<'_>,
@@ -143,7 +138,7 @@ fn server_section(server: &Server, out: &mut String) -> Written {
 
 /// Returns the allocated bytes, bytes in active pages, and resident bytes: those of the allocator, plus the store's
 /// cells, which are mapped separately.
-pub fn allocator(keyspace: &Keyspace<'_>) -> (u64, u64, u64) {
+pub(crate) fn allocator(keyspace: &Keyspace<'_>) -> (u64, u64, u64) {
     let (allocated, active, resident) = process::allocator();
     let cells = keyspace.cells();
     let (used, committed) = (cells.used as u64, cells.committed as u64);
@@ -157,7 +152,7 @@ fn buffers(server: &Server) -> impl Iterator<Item = (u64, u64)> {
 
 /// Returns the memory for other purposes than keys and values, in bytes: of the empty store, of the store with its
 /// entries, and for clients, which `maxmemory` does not include.
-pub fn overhead(server: &Server, keyspace: &Keyspace<'_>) -> (u64, u64, u64) {
+pub(crate) fn overhead(server: &Server, keyspace: &Keyspace<'_>) -> (u64, u64, u64) {
     let clients = server.clients.all().iter().map(|client| client.memory()).sum();
     (server.startup_bytes, keyspace.overhead() as u64, clients)
 }
@@ -580,7 +575,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
 }
 
 /// Returns a size in the format of Redis's `_human` fields.
-pub fn human(bytes: u64) -> String {
+pub(crate) fn human(bytes: u64) -> String {
     let value = bytes as f64;
     match bytes {
         0..1024 => format!("{bytes}B"),

@@ -6,7 +6,6 @@ use crate::report::{
     Prefixes, Report, TypeReport, ratio,
 };
 use crate::state::Server;
-use crate::store::DetailedSample;
 use crate::store::usage::{CURVE_TIMES, OTHER, PrefixUse};
 use crate::store::{self, Policy, Store};
 use std::collections::HashMap;
@@ -42,29 +41,25 @@ impl Report {
         if !form.wants(&["prefixes", "types", "big-keys", "compression"]) {
             return;
         }
-        let DetailedSample { sample: key_sample, savings, types } =
-            store.sample_in_detail(server.now_us() / 1000);
-        self.compression.add_prefixes(savings.into_iter().map(|(prefix, bytes)| PrefixSavings {
-            prefix: shown(&prefix),
-            saved_bytes: bytes.round() as u64,
+        let key_sample = store.sample_keys(server.now_us() / 1000);
+        self.compression.add_prefixes(key_sample.savings.into_iter().map(|(prefix, bytes)| {
+            PrefixSavings { prefix: shown(&prefix), saved_bytes: bytes.round() as u64 }
         }));
         if form.wants(&["compression"]) {
             let used = store.budget.used() as u64;
             let least = (used + self.compression.saved_bytes) as f64 / store.density();
             self.compression.possible_bytes = used.saturating_sub(least as u64);
         }
-        let big = key_sample.biggest.iter().take(KEYS_MAX).filter_map(|big| {
-            Some(BigKey {
-                key: shown(&big.key),
-                db: big.db,
-                bytes: big.size.bytes,
-                r#type: store.type_of(big)?.name().to_owned(),
-                elements: big.size.elements,
-                ..BigKey::default()
-            })
+        let big = key_sample.biggest.iter().take(KEYS_MAX).map(|big| BigKey {
+            key: shown(&big.key),
+            db: big.db,
+            bytes: big.size.bytes,
+            r#type: big.size.kind.name().to_owned(),
+            elements: big.size.elements,
+            ..BigKey::default()
         });
         self.big_keys = big.collect();
-        let types = types.into_iter().map(|(kind, share)| TypeReport {
+        let types = key_sample.types.into_iter().map(|(kind, share)| TypeReport {
             r#type: kind.name().to_owned(),
             keys: share.keys.round() as u64,
             bytes: share.bytes.round() as u64,

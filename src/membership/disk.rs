@@ -111,7 +111,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The file cannot be read or written, or is damaged.
-    pub fn identity(&self) -> Result<Keypair> {
+    pub(crate) fn identity(&self) -> Result<Keypair> {
         let path = self.path.join(IDENTITY);
         let damaged =
             || format!("{} is damaged: remove it, and the member has a new name", path.display());
@@ -258,7 +258,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
-    pub fn coordinators(&self) -> Result<Vec<String>> {
+    pub(crate) fn coordinators(&self) -> Result<Vec<String>> {
         let help = "remove it, and name a member to join by --join";
         Ok(self.read(COORDINATORS, help)?.unwrap_or_default())
     }
@@ -269,7 +269,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The files cannot be read or written, or are damaged.
-    pub fn join(&self, names: &[String], is_node: bool) -> Result<()> {
+    pub(crate) fn join(&self, names: &[String], is_node: bool) -> Result<()> {
         let before: Option<Vec<String>> = self.read(JOIN, "remove it")?;
         if names.is_empty() || before.as_deref() == Some(names) {
             return Ok(());

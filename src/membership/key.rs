@@ -27,7 +27,7 @@ impl ClusterKey {
     ///
     /// # Errors
     /// The system provides none.
-    pub fn generate() -> Result<Self> {
+    pub(crate) fn generate() -> Result<Self> {
         let mut key = [0; KEY_BYTES];
         let given = getrandom(&mut key[..], GetRandomFlags::empty())?;
         if given < KEY_BYTES {
@@ -90,7 +90,7 @@ impl ClusterKey {
     ///
     /// # Errors
     /// The file exists, or cannot be written.
-    pub fn write(&self, path: &str) -> Result<()> {
+    pub(crate) fn write(&self, path: &str) -> Result<()> {
         let mut options = std::fs::OpenOptions::new();
         let mut file =
             options.write(true).create_new(true).mode(0o600).open(path).with_context(|| {
@@ -100,13 +100,13 @@ impl ClusterKey {
     }
 
     /// Returns the content of a key file.
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let digits = data_encoding::HEXLOWER.encode(&self.0);
         format!("{HEAD}{digits}\n")
     }
 
     /// Returns a text that identifies the key without revealing it.
-    pub fn fingerprint(&self) -> String {
+    pub(crate) fn fingerprint(&self) -> String {
         self.shared().fingerprint().to_string()
     }
 

@@ -55,7 +55,7 @@ use tokio::time::sleep;
 
 /// Maximum time for which a node still serves slots that it must give up, while links of coordinators use an older
 /// table.
-pub const LINKS_MS: u64 = 300;
+pub(crate) const LINKS_MS: u64 = 300;
 /// A node with more slots than this owns most of them.
 const MOST: u16 = 8192;
 

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 /// The role that a member announces to others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Stores keys.
     Node,
     /// Routes requests.
@@ -18,7 +18,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns whether it receives heartbeats.
-    pub fn coordinates(self) -> bool {
+    pub(crate) fn coordinates(self) -> bool {
         self != Kind::Node
     }
 
@@ -41,19 +41,19 @@ impl fmt::Display for Kind {
 }
 
 /// The settings of a member.
-pub struct Settings {
+pub(crate) struct Settings {
     /// Its role.
-    pub kind: Kind,
+    pub(crate) kind: Kind,
     /// The cluster's key.
-    pub key: ClusterKey,
+    pub(crate) key: ClusterKey,
     /// Addresses of members. One is enough; the first member needs none.
-    pub join: Vec<String>,
+    pub(crate) join: Vec<String>,
     /// The address on which it listens for other members.
-    pub control: SocketAddr,
+    pub(crate) control: SocketAddr,
     /// The directory for its permanent data, if any.
-    pub data: Option<DataDir>,
+    pub(crate) data: Option<DataDir>,
     /// The key has just been generated, so the cluster has no history.
-    pub is_new_cluster: bool,
+    pub(crate) is_new_cluster: bool,
     /// The number of nodes that the first slot table of the cluster waits for; 0 if unknown.
-    pub expected_nodes: usize,
+    pub(crate) expected_nodes: usize,
 }

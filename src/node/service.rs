@@ -12,7 +12,7 @@ use crate::stats::Event;
 use crate::store::{Keyspace, LockSet, Policy};
 
 /// State that is shared by the requests of a batch.
-pub struct Held<'a> {
+pub(crate) struct Held<'a> {
     /// The locked shards of the batch. Requests that need other shards unlock these first.
     pub(super) keyspace: Keyspace<'a>,
     /// Whether other workers compete for these locks.

@@ -33,13 +33,16 @@ struct Peer {
 impl Peer {
     fn start(id: u8, workers: usize, settings: &[(&str, &str)]) -> Self {
         let config = Config::default();
-        config.set_number_of(crate::config::Setting::EnableDebugCommand, crate::config::DEBUG_YES);
+        config.set_number_of(
+            crate::config::Setting::EnableDebugCommand,
+            crate::config::DebugAccess::Everybody as u64,
+        );
         config.set_number_of(crate::config::Setting::ClusterEnabled, 1);
         for &(name, value) in settings {
             let param = PARAMS.iter().find(|param| param.name == name).unwrap();
             config.set(param, value).unwrap();
         }
-        let listeners = Listeners::bind("0.0.0.0:0", &config).unwrap();
+        let listeners = Listeners::bind("0.0.0.0:0", &config, "the test").unwrap();
         let address = format!("127.0.0.1:{}", listeners.addr.port());
         let secret = Secret::of(b"key");
         let (cluster, _) = ClusterHandle::new(NodeId([id; 20]), address, secret, Some(workers));

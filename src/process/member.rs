@@ -175,7 +175,7 @@ impl<'a> Starter<'a> {
         match member.requests {
             Requests::OfClients { ref addr, tls_port } => {
                 config.set_tls(tls_port, has_tls);
-                Listeners::bind_by(addr, config, self.options.address_flag())
+                Listeners::bind(addr, config, self.options.address_flag())
             }
             Requests::OfMembers(addr) if in_process::is_private(addr) => Ok(Listeners::none(addr)),
             Requests::OfMembers(addr) if self.plan.has_optional_ports => {

@@ -33,7 +33,7 @@ pub(super) fn start(coordinator: &mut Running) -> Result<()> {
     config.set_tls(if has_tls { port } else { 0 }, false);
     config.set_number_of(Setting::Maxclients, main.config.number_of(Setting::Maxclients));
     let plain = join_address(&addr.ip().to_string(), if has_tls { 0 } else { port })?;
-    let listeners = Listeners::bind_by(&plain, &config, "--sentinel-port")?;
+    let listeners = Listeners::bind(&plain, &config, "--sentinel-port")?;
     let login = match file.as_str() {
         "" => "nopass".to_owned(),
         path => {

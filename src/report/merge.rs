@@ -163,7 +163,7 @@ impl Cache {
 
 impl Latency {
     /// Merges another one: adds the histograms exactly, and recomputes the percentiles.
-    pub fn add(&mut self, other: &Latency) {
+    pub(crate) fn add(&mut self, other: &Latency) {
         self.histogram.add(&other.histogram);
         self.sum_us += other.sum_us;
         self.work_out();

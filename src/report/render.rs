@@ -14,7 +14,7 @@ const NOT_OF_NODES: [&str; 4] = ["commands", "errors", "nodes", "standbys"];
 
 /// The requested format and sections of a report.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Form {
+pub(crate) struct Form {
     style: Style,
     /// Names from [`SECTIONS`]; empty for all.
     sections: Vec<&'static str>,
@@ -29,13 +29,13 @@ enum Style {
 
 impl Form {
     /// All sections, as JSON.
-    pub const JSON: Form = Form { style: Style::Json, sections: Vec::new() };
+    pub(crate) const JSON: Form = Form { style: Style::Json, sections: Vec::new() };
 
     /// Parses the arguments `[JSON | TEXT] [section ...]`, from `start` on.
     ///
     /// # Errors
     /// There is no such section.
-    pub fn parse(args: Args<'_>, start: usize) -> Result<Self, Error> {
+    pub(crate) fn parse(args: Args<'_>, start: usize) -> Result<Self, Error> {
         let (style, rest) = match args.get(start) {
             Some(word) if word.eq_ignore_ascii_case(b"JSON") => (Style::Json, start + 1),
             Some(word) if word.eq_ignore_ascii_case(b"TEXT") => (Style::Text, start + 1),
@@ -61,7 +61,7 @@ impl Form {
     }
 
     /// Returns the sections that a coordinator requests from its nodes for a report in this form; empty for all.
-    pub fn of_nodes(&self) -> Vec<&'static str> {
+    pub(crate) fn of_nodes(&self) -> Vec<&'static str> {
         // Nodes of an earlier release refuse the names of these sections.
         if self.wants(&["transactions", "leases", "compression", "indexes", "exempt", "disk"]) {
             return Vec::new();

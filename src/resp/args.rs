@@ -30,17 +30,17 @@ impl<'a> Args<'a> {
     }
 
     /// Returns the same arguments. `own` is their read buffer, if parts of it may be kept.
-    pub fn within(self, own: Option<&'a Bytes>) -> Self {
+    pub(crate) fn within(self, own: Option<&'a Bytes>) -> Self {
         Args { own, ..self }
     }
 
     /// Returns the number of arguments, including the command name.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ranges.len()
     }
 
     /// Returns whether the request has no arguments at all (an empty line or `*0`).
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.ranges.is_empty()
     }
 
@@ -49,13 +49,13 @@ impl<'a> Args<'a> {
     /// # Panics
     ///
     /// If `index` is out of bounds.
-    pub fn at(&self, index: usize) -> &'a [u8] {
+    pub(crate) fn at(&self, index: usize) -> &'a [u8] {
         let (start, end) = self.ranges[index];
         &self.buf[start as usize..end as usize]
     }
 
     /// Returns the argument at `index`, if there is one.
-    pub fn get(&self, index: usize) -> Option<&'a [u8]> {
+    pub(crate) fn get(&self, index: usize) -> Option<&'a [u8]> {
         self.ranges.get(index).map(|&(start, end)| &self.buf[start as usize..end as usize])
     }
 
@@ -65,7 +65,7 @@ impl<'a> Args<'a> {
     /// # Panics
     ///
     /// If `index` is out of bounds.
-    pub fn share(&self, index: usize) -> Option<Bytes> {
+    pub(crate) fn share(&self, index: usize) -> Option<Bytes> {
         let own = self.own.filter(|_| self.raw)?;
         let arg = self.at(index);
         // A smaller argument would keep the whole buffer alive for a part of it.
@@ -73,12 +73,15 @@ impl<'a> Args<'a> {
     }
 
     /// Returns the arguments from `index` on as a request of their own.
-    pub fn inner(&self, index: usize) -> Args<'a> {
+    pub(crate) fn inner(&self, index: usize) -> Args<'a> {
         Args::new(self.buf, self.ranges.get(index..).unwrap_or_default(), false)
     }
 
     /// Returns the arguments from `index` on.
-    pub fn from(&self, index: usize) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
+    pub(crate) fn from(
+        &self,
+        index: usize,
+    ) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
         let buf = self.buf;
         let ranges = self.ranges.get(index..).unwrap_or_default();
         ranges.iter().map(move |&(start, end)| &buf[start as usize..end as usize])
@@ -90,14 +93,14 @@ impl<'a> Args<'a> {
     }
 
     /// Returns the total length of all arguments, without protocol overhead.
-    pub fn payload_len(&self) -> usize {
+    pub(crate) fn payload_len(&self) -> usize {
         self.ranges.iter().map(|&(start, end)| (end - start) as usize).sum()
     }
 
     /// Returns the arguments after the command as bulk strings, if they were received as valid ones. The decoder does
     /// not check line ends.
     #[inline]
-    pub fn encoded_rest(&self) -> Option<&'a [u8]> {
+    pub(crate) fn encoded_rest(&self) -> Option<&'a [u8]> {
         let (&(_, end), rest) = self.ranges.split_first().filter(|_| self.raw)?;
         let is_valid = |&(start, end): &(u32, u32)| {
             let framed = self.buf.get(start as usize - 1..end as usize + 2);
@@ -107,12 +110,12 @@ impl<'a> Args<'a> {
     }
 
     /// Returns an upper bound of the length of the request as a RESP array.
-    pub fn encoded_len_max(&self) -> usize {
+    pub(crate) fn encoded_len_max(&self) -> usize {
         self.buf.len() + (self.len() + 1) * FRAME_BYTES_MAX
     }
 
     /// Appends the request to `out` as a RESP array, unchanged if it was received as one.
-    pub fn encode_into(&self, out: &mut BytesMut) {
+    pub(crate) fn encode_into(&self, out: &mut BytesMut) {
         if self.raw {
             out.extend_from_slice(self.buf);
         } else {
@@ -123,7 +126,7 @@ impl<'a> Args<'a> {
 
     /// Appends the request to an output in the same form, without copying it if it was read into its own buffer.
     #[inline]
-    pub fn forward_into(&self, out: &mut Output) {
+    pub(crate) fn forward_into(&self, out: &mut Output) {
         match self.own {
             // A shorter one would keep the whole buffer alive for a part of it.
             Some(own) if self.raw && self.buf.len() > own.len() / 2 => {
@@ -136,7 +139,7 @@ impl<'a> Args<'a> {
 
     /// Appends a request with the arguments at these positions to an output. Large ones are not copied if the request was
     /// read into its own buffer.
-    pub fn forward_some(&self, positions: &[usize], out: &mut Output) {
+    pub(crate) fn forward_some(&self, positions: &[usize], out: &mut Output) {
         let own = self.own.filter(|_| self.raw);
         put_header(out.buffer(), b'*', positions.len());
         for &at in positions {
@@ -153,12 +156,12 @@ impl<'a> Args<'a> {
     /// Returns the length of the buffer that contains the arguments: that of the request, if it was received as a RESP
     /// array.
     #[inline]
-    pub fn buffer_len(&self) -> usize {
+    pub(crate) fn buffer_len(&self) -> usize {
         self.buf.len()
     }
 
     /// Returns a copy that outlives the read buffer, for the queue of MULTI.
-    pub fn to_owned(self) -> ArgsBuf {
+    pub(crate) fn to_owned(self) -> ArgsBuf {
         let mut buf = BytesMut::with_capacity(self.buf.len());
         buf.extend_from_slice(self.buf);
         ArgsBuf { buf: buf.freeze(), ranges: self.ranges.into(), raw: self.raw }
@@ -173,7 +176,7 @@ pub(crate) fn encode<'a>(out: &mut BytesMut, args: impl ExactSizeIterator<Item =
 
 /// Arguments that own their bytes.
 #[derive(Clone)]
-pub struct ArgsBuf {
+pub(crate) struct ArgsBuf {
     buf: Bytes,
     ranges: Box<[(u32, u32)]>,
     raw: bool,
@@ -181,7 +184,7 @@ pub struct ArgsBuf {
 
 impl ArgsBuf {
     /// Builds a request from its arguments.
-    pub fn build(args: &[&[u8]]) -> Self {
+    pub(crate) fn build(args: &[&[u8]]) -> Self {
         // Without spare room, the buffer needs no memory of its own for being shared.
         let mut buf = BytesMut::with_capacity(args.iter().map(|arg| arg.len()).sum());
         let ranges = args
@@ -196,27 +199,22 @@ impl ArgsBuf {
     }
 
     /// Returns the arguments as a borrowed request.
-    pub fn args(&self) -> Args<'_> {
+    pub(crate) fn args(&self) -> Args<'_> {
         Args { buf: &self.buf, ranges: &self.ranges, raw: self.raw, own: None }
     }
 
     /// Returns the same to be forwarded, without a copy if it is large.
-    pub fn lent(&self) -> Args<'_> {
+    pub(crate) fn lent(&self) -> Args<'_> {
         self.args().within(Some(&self.buf))
     }
 
     /// Returns the length of the request in bytes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.buf.len()
     }
 
     /// Returns the number of bytes that are allocated on the heap.
-    pub fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.buf.len() + size_of_val(&*self.ranges)
-    }
-
-    /// Returns whether the length is 0.
-    pub fn is_empty(&self) -> bool {
-        self.buf.is_empty()
     }
 }

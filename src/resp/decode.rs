@@ -28,7 +28,7 @@ pub struct Limits {
 
 /// A malformed request: the reply reports it, then the connection is closed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProtocolError(pub Vec<u8>);
+pub struct ProtocolError(pub(crate) Vec<u8>);
 
 /// A decoded request; [`Decoder::args`] returns its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,16 +42,16 @@ pub struct Decoded {
     is_inline: bool,
     /// Whether the first argument, the command, and the number of arguments are the same as in the previous request.
     /// May be false although they are.
-    pub is_alike: bool,
+    pub(crate) is_alike: bool,
 }
 
 /// An argument that has only partly arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Expected {
+pub(crate) struct Expected {
     /// Its length in bytes.
-    pub argument: usize,
+    pub(crate) argument: usize,
     /// Missing bytes, including its line end.
-    pub missing: usize,
+    pub(crate) missing: usize,
 }
 
 /// Decodes the requests of one connection. Several can be decoded before the first is executed.
@@ -159,14 +159,14 @@ impl Decoder {
     }
 
     /// Resets the decoder: requests that were decoded but not executed will be decoded again.
-    pub fn rewind(&mut self) {
+    pub(crate) fn rewind(&mut self) {
         *self = Decoder { ranges: std::mem::take(&mut self.ranges), ..Decoder::default() };
         self.ranges.clear();
     }
 
     /// Returns the length of the argument that is being received, if it is known, so that the reader can allocate space
     /// for a large argument at once. `buf` is the data for which [`Decoder::decode`] returned `None`.
-    pub fn expected(&self, buf: &[u8]) -> Option<Expected> {
+    pub(crate) fn expected(&self, buf: &[u8]) -> Option<Expected> {
         self.remaining?;
         let (length, start) = length_line(buf, self.pos, b'$').ok()??;
         let argument = usize::try_from(length).ok()?;

@@ -23,14 +23,14 @@ pub struct Framer {
 impl Framer {
     /// Returns the expected length of the current reply, estimated from the part that the last call of
     /// [`Framer::frame`] has seen: the other elements of an array are assumed to have the same average length.
-    pub fn expected(&self) -> usize {
+    pub(crate) fn expected(&self) -> usize {
         let rest = u128::from(self.open) * self.pos as u128 / u128::from(self.done.max(1));
         self.end.max(self.pos.saturating_add(usize::try_from(rest).unwrap_or(usize::MAX)))
     }
 
     /// Forgets the framed part of an incomplete reply, and returns its length. The next call of [`Framer::frame`] must
     /// get the reply without it.
-    pub fn skip(&mut self) -> usize {
+    pub(crate) fn skip(&mut self) -> usize {
         self.end = self.end.saturating_sub(self.pos);
         std::mem::take(&mut self.pos)
     }

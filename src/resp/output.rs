@@ -24,7 +24,7 @@ const ROOM_MIN: usize = 32;
 
 /// Bytes in the order in which they are to be written.
 #[derive(Default)]
-pub struct Output {
+pub(crate) struct Output {
     /// Written before `tail`: large values, and full buffers.
     segments: VecDeque<Bytes>,
     tail: BytesMut,
@@ -34,28 +34,28 @@ pub struct Output {
 
 impl Output {
     /// Creates one with a buffer of this many bytes for small replies.
-    pub fn with_capacity(bytes: usize) -> Self {
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
         Output { tail: BytesMut::with_capacity(bytes), ..Output::default() }
     }
 
     /// Returns the number of bytes that are not written yet.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.segments_len + self.tail.len()
     }
 
     /// Returns the capacity of the buffer for small replies, in bytes.
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.tail.capacity()
     }
 
     /// Returns whether everything is written.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.segments_len == 0 && self.tail.is_empty()
     }
 
     /// Returns the buffer to which small replies are appended.
     #[inline]
-    pub fn buffer(&mut self) -> &mut BytesMut {
+    pub(crate) fn buffer(&mut self) -> &mut BytesMut {
         if self.tail.capacity() - self.tail.len() < ROOM_MIN {
             self.make_room(ROOM_MIN);
         }
@@ -64,7 +64,7 @@ impl Output {
 
     /// Appends bytes by copying them.
     #[inline]
-    pub fn extend(&mut self, bytes: &[u8]) {
+    pub(crate) fn extend(&mut self, bytes: &[u8]) {
         if bytes.len() > self.tail.capacity() - self.tail.len() {
             return self.extend_full(bytes);
         }
@@ -94,12 +94,12 @@ impl Output {
     }
 
     /// Appends a value, by reference if that is cheaper than a copy.
-    pub fn extend_shared(&mut self, bytes: &Bytes) {
+    pub(crate) fn extend_shared(&mut self, bytes: &Bytes) {
         self.extend_part(bytes, bytes);
     }
 
     /// The same for a buffer that is not shared yet, which would take an allocation.
-    pub fn extend_owned(&mut self, bytes: BytesMut) {
+    pub(crate) fn extend_owned(&mut self, bytes: BytesMut) {
         if bytes.len() < SHARED_BYTES_MIN {
             self.extend(&bytes)
         } else {
@@ -108,7 +108,7 @@ impl Output {
     }
 
     /// The same for a part of a buffer.
-    pub fn extend_part(&mut self, buffer: &Bytes, part: &[u8]) {
+    pub(crate) fn extend_part(&mut self, buffer: &Bytes, part: &[u8]) {
         if part.len() < SHARED_BYTES_MIN {
             self.extend(part);
         } else {
@@ -118,14 +118,14 @@ impl Output {
     }
 
     /// Lets another output take over the content by reference if that is cheaper than a copy.
-    pub fn share(&mut self) {
+    pub(crate) fn share(&mut self) {
         if self.tail.len() >= SHARED_BYTES_MIN {
             self.seal();
         }
     }
 
     /// Appends all of another output, leaving it empty.
-    pub fn append(&mut self, other: &mut Output) {
+    pub(crate) fn append(&mut self, other: &mut Output) {
         if other.tail.len() >= FULL_BYTES_MIN {
             other.seal();
         }
@@ -165,12 +165,12 @@ impl Output {
     }
 
     /// Returns the first bytes: the whole content, if it is short.
-    pub fn front(&self) -> &[u8] {
+    pub(crate) fn front(&self) -> &[u8] {
         self.segments.front().map_or(&self.tail, |first| first)
     }
 
     /// Returns the whole content as one slice, without removing it.
-    pub fn as_bytes(&mut self) -> &[u8] {
+    pub(crate) fn as_bytes(&mut self) -> &[u8] {
         if !self.segments.is_empty() {
             self.tail = self.take().into();
         }
@@ -179,7 +179,7 @@ impl Output {
 
     /// Drops the content. A large buffer is freed.
     #[inline]
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         if !self.segments.is_empty() {
             self.segments.clear();
             self.segments_len = 0;
@@ -200,7 +200,7 @@ impl Output {
 
     /// Calls `write` until everything is written or the socket buffer is full (`WouldBlock`, which is not an error
     /// here). Each call gets a limited number of bytes. Returns the number of bytes written.
-    pub fn write_to(
+    pub(crate) fn write_to(
         &mut self,
         mut write: impl FnMut(&[IoSlice<'_>]) -> io::Result<usize>,
     ) -> io::Result<usize> {
@@ -239,7 +239,7 @@ impl Output {
     }
 
     /// Removes the whole content, and returns it as one piece.
-    pub fn take(&mut self) -> Bytes {
+    pub(crate) fn take(&mut self) -> Bytes {
         if self.segments.is_empty() {
             return self.tail.split().freeze();
         }
@@ -254,7 +254,7 @@ impl Output {
     }
 
     /// Removes and returns the first `bytes` bytes, without copying them. There must be as many.
-    pub fn split_to(&mut self, mut bytes: usize) -> Output {
+    pub(crate) fn split_to(&mut self, mut bytes: usize) -> Output {
         let mut front = Output::default();
         while bytes > 0
             && let Some(first) = self.segments.front_mut()
@@ -281,12 +281,12 @@ impl Output {
     }
 
     /// Drops everything after the first `len` bytes.
-    pub fn truncate(&mut self, len: usize) {
+    pub(crate) fn truncate(&mut self, len: usize) {
         *self = self.split_to(len.min(self.len()));
     }
 
     /// Drops up to `bytes` bytes from the front.
-    pub fn discard(&mut self, bytes: usize) {
+    pub(crate) fn discard(&mut self, bytes: usize) {
         self.advance(bytes.min(self.len()));
     }
 

@@ -10,7 +10,7 @@ pub(super) const FRAME_BYTES_MAX: usize = 16;
 
 /// The protocol version a client speaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Proto {
+pub(crate) enum Proto {
     /// The protocol every client understands.
     #[default]
     Resp2,
@@ -20,7 +20,7 @@ pub enum Proto {
 
 impl Proto {
     /// Returns the number of the version, 2 or 3.
-    pub fn version(self) -> i64 {
+    pub(crate) fn version(self) -> i64 {
         match self {
             Proto::Resp2 => 2,
             Proto::Resp3 => 3,
@@ -35,16 +35,16 @@ pub(crate) fn is_nothing(reply: &[u8]) -> bool {
 
 /// An error reply: its code and text, without the leading `-`. The connection stays open.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Error(Cow<'static, [u8]>);
+pub(crate) struct Error(Cow<'static, [u8]>);
 
 impl Error {
     /// Creates an error with a fixed text.
-    pub const fn new(text: &'static str) -> Self {
+    pub(crate) const fn new(text: &'static str) -> Self {
         Error(Cow::Borrowed(text.as_bytes()))
     }
 
     /// Creates an error whose text contains client input, which may be any bytes.
-    pub fn from_parts(parts: &[&[u8]]) -> Self {
+    pub(crate) fn from_parts(parts: &[&[u8]]) -> Self {
         Error(parts.concat().into())
     }
 
@@ -56,54 +56,55 @@ impl Error {
     }
 
     /// Returns the text, with invalid UTF-8 replaced.
-    pub fn text(&self) -> Cow<'_, str> {
+    pub(crate) fn text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.0)
     }
 
     /// Returns the reply to an EXEC that is refused for this reason.
-    pub fn aborting_exec(&self) -> Self {
+    pub(crate) fn aborting_exec(&self) -> Self {
         let reason = self.0.strip_prefix(b"ERR ").unwrap_or(&self.0);
         Error::from_parts(&[DISCARDED.as_bytes(), reason])
     }
 
     /// The options contradict each other, or one is unknown.
-    pub const SYNTAX: Error = Error::new("ERR syntax error");
+    pub(crate) const SYNTAX: Error = Error::new("ERR syntax error");
     /// An argument is not an integer.
-    pub const NOT_INTEGER: Error = Error::new("ERR value is not an integer or out of range");
+    pub(crate) const NOT_INTEGER: Error = Error::new("ERR value is not an integer or out of range");
     /// The value of the key has another type than the command requires.
-    pub const WRONG_TYPE: Error =
+    pub(crate) const WRONG_TYPE: Error =
         Error::new("WRONGTYPE Operation against a key holding the wrong kind of value");
     /// An argument or a value is not a number.
-    pub const NOT_FLOAT: Error = Error::new("ERR value is not a valid float");
+    pub(crate) const NOT_FLOAT: Error = Error::new("ERR value is not a valid float");
     /// The key must exist.
-    pub const NO_SUCH_KEY: Error = Error::new("ERR no such key");
+    pub(crate) const NO_SUCH_KEY: Error = Error::new("ERR no such key");
     /// The number of a database is out of range.
-    pub const DB_INDEX: Error = Error::new("ERR DB index is out of range");
+    pub(crate) const DB_INDEX: Error = Error::new("ERR DB index is out of range");
     /// The value would be longer than `proto-max-bulk-len`.
-    pub const TOO_LONG: Error =
+    pub(crate) const TOO_LONG: Error =
         Error::new("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
     /// The reply of a blocked request after `CLIENT UNBLOCK id ERROR`.
-    pub const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+    pub(crate) const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
     /// Memory is full and the policy evicts nothing, or the value alone is larger than the limit.
-    pub const OOM: Error = Error::new("OOM command not allowed when used memory > 'maxmemory'.");
+    pub(crate) const OOM: Error =
+        Error::new("OOM command not allowed when used memory > 'maxmemory'.");
     /// The node that owns a key's slot is down.
-    pub const CLUSTER_DOWN: Error = Error::new("CLUSTERDOWN Hash slot not served");
+    pub(crate) const CLUSTER_DOWN: Error = Error::new("CLUSTERDOWN Hash slot not served");
     /// The keys of a command are in several slots, but must be in one.
-    pub const CROSS_SLOT: Error =
+    pub(crate) const CROSS_SLOT: Error =
         Error::new("CROSSSLOT Keys in request don't hash to the same slot");
 
     /// Returns the error for a wrong number of arguments. `full_name` is that of the command.
-    pub fn arity(full_name: &str) -> Self {
+    pub(crate) fn arity(full_name: &str) -> Self {
         Error::from(format!("ERR wrong number of arguments for '{full_name}' command"))
     }
 
     /// Returns the error for an invalid expire time. `name` is that of the command.
-    pub fn invalid_expire(name: &str) -> Self {
+    pub(crate) fn invalid_expire(name: &str) -> Self {
         Error::from(format!("ERR invalid expire time in '{name}' command"))
     }
 
     /// Returns the first word, by which clients and errorstats distinguish errors.
-    pub fn code(&self) -> &str {
+    pub(crate) fn code(&self) -> &str {
         let end = self.0.iter().position(|&b| b == b' ').unwrap_or(self.0.len());
         std::str::from_utf8(&self.0[..end]).unwrap_or("ERR")
     }
@@ -121,31 +122,31 @@ impl From<String> for Error {
 }
 
 /// Writes one reply to an output.
-pub struct Reply<'a> {
+pub(crate) struct Reply<'a> {
     /// Where the reply goes.
-    pub out: &'a mut Output,
+    pub(crate) out: &'a mut Output,
     /// The client's protocol version.
-    pub proto: Proto,
+    pub(crate) proto: Proto,
 }
 
 impl<'a> Reply<'a> {
     /// Creates a writer of one reply.
-    pub fn new(out: &'a mut Output, proto: Proto) -> Self {
+    pub(crate) fn new(out: &'a mut Output, proto: Proto) -> Self {
         Reply { out, proto }
     }
 
     /// Writes `+OK`.
-    pub fn ok(&mut self) {
+    pub(crate) fn ok(&mut self) {
         self.out.extend(b"+OK\r\n");
     }
 
     /// Writes a simple string, which must not contain line breaks.
-    pub fn simple(&mut self, text: &str) {
+    pub(crate) fn simple(&mut self, text: &str) {
         self.line(b'+', text.as_bytes());
     }
 
     /// Writes an error. Line breaks in its text become spaces.
-    pub fn error(&mut self, error: &Error) {
+    pub(crate) fn error(&mut self, error: &Error) {
         self.out.buffer().put_u8(b'-');
         let clean = error.0.iter().map(|&b| if matches!(b, b'\r' | b'\n') { b' ' } else { b });
         self.out.buffer().extend(clean);
@@ -153,7 +154,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes an integer.
-    pub fn int(&mut self, value: i64) {
+    pub(crate) fn int(&mut self, value: i64) {
         match value {
             0 => self.out.extend(b":0\r\n"),
             1 => self.out.extend(b":1\r\n"),
@@ -162,26 +163,26 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes a bulk string by copying it.
-    pub fn bulk(&mut self, bytes: &[u8]) {
+    pub(crate) fn bulk(&mut self, bytes: &[u8]) {
         self.header(b'$', bytes.len());
         self.out.extend(bytes);
         self.out.extend(b"\r\n");
     }
 
     /// Appends a reply that was written elsewhere, without copying it.
-    pub fn append(&mut self, reply: &mut Output) {
+    pub(crate) fn append(&mut self, reply: &mut Output) {
         self.out.append(reply);
     }
 
     /// Writes a bulk string, by reference if it is large.
-    pub fn bulk_shared(&mut self, bytes: &Bytes) {
+    pub(crate) fn bulk_shared(&mut self, bytes: &Bytes) {
         self.header(b'$', bytes.len());
         self.out.extend_shared(bytes);
         self.out.extend(b"\r\n");
     }
 
     /// Writes a null value: `$-1` in RESP2, `_` in RESP3.
-    pub fn null(&mut self) {
+    pub(crate) fn null(&mut self) {
         match self.proto {
             Proto::Resp2 => self.out.extend(b"$-1\r\n"),
             Proto::Resp3 => self.out.extend(b"_\r\n"),
@@ -189,7 +190,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes a null array: `*-1` in RESP2, `_` in RESP3.
-    pub fn null_array(&mut self) {
+    pub(crate) fn null_array(&mut self) {
         match self.proto {
             Proto::Resp2 => self.out.extend(b"*-1\r\n"),
             Proto::Resp3 => self.null(),
@@ -197,12 +198,12 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes the header of an array of `len` values, which follow.
-    pub fn array(&mut self, len: usize) {
+    pub(crate) fn array(&mut self, len: usize) {
         self.header(b'*', len);
     }
 
     /// Writes the header of a push message of `len` values, which follow. In RESP2, it is an array.
-    pub fn push(&mut self, len: usize) {
+    pub(crate) fn push(&mut self, len: usize) {
         match self.proto {
             Proto::Resp2 => self.header(b'*', len),
             Proto::Resp3 => self.header(b'>', len),
@@ -210,7 +211,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes the header of a map of `len` pairs. In RESP2, it is a flat array.
-    pub fn map(&mut self, len: usize) {
+    pub(crate) fn map(&mut self, len: usize) {
         match self.proto {
             Proto::Resp2 => self.header(b'*', 2 * len),
             Proto::Resp3 => self.header(b'%', len),
@@ -219,7 +220,7 @@ impl<'a> Reply<'a> {
 
     /// Writes the header of an array of `len` pairs, each of which starts with [`Reply::pair`]. In RESP2, it is a flat
     /// array.
-    pub fn pairs(&mut self, len: usize) {
+    pub(crate) fn pairs(&mut self, len: usize) {
         match self.proto {
             Proto::Resp2 => self.array(2 * len),
             Proto::Resp3 => self.array(len),
@@ -227,14 +228,14 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes the header of a pair in [`Reply::pairs`].
-    pub fn pair(&mut self) {
+    pub(crate) fn pair(&mut self) {
         if self.proto == Proto::Resp3 {
             self.array(2);
         }
     }
 
     /// Writes the header of a set. In RESP2, it is an array.
-    pub fn set(&mut self, len: usize) {
+    pub(crate) fn set(&mut self, len: usize) {
         match self.proto {
             Proto::Resp2 => self.header(b'*', len),
             Proto::Resp3 => self.header(b'~', len),
@@ -242,7 +243,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes a double in Redis's format. In RESP2, it is a bulk string.
-    pub fn double(&mut self, value: f64) {
+    pub(crate) fn double(&mut self, value: f64) {
         let text = double::print(value);
         match self.proto {
             Proto::Resp2 => self.bulk(&text),
@@ -251,7 +252,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes a coordinate in Redis's format. In RESP2, it is a bulk string.
-    pub fn coordinate(&mut self, value: f64) {
+    pub(crate) fn coordinate(&mut self, value: f64) {
         self.decimal(&double::print_plain(value));
     }
 
@@ -264,7 +265,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes a boolean. In RESP2, it is an integer.
-    pub fn boolean(&mut self, value: bool) {
+    pub(crate) fn boolean(&mut self, value: bool) {
         match self.proto {
             Proto::Resp2 => self.int(i64::from(value)),
             Proto::Resp3 => self.out.extend(if value { b"#t\r\n" } else { b"#f\r\n" }),
@@ -272,7 +273,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes human-readable text. In RESP2, it is a bulk string.
-    pub fn verbatim(&mut self, text: &str) {
+    pub(crate) fn verbatim(&mut self, text: &str) {
         match self.proto {
             Proto::Resp2 => self.bulk(text.as_bytes()),
             Proto::Resp3 => {
@@ -285,7 +286,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes a set with `names` as simple strings.
-    pub fn names<'n>(&mut self, names: impl ExactSizeIterator<Item = &'n str>) {
+    pub(crate) fn names<'n>(&mut self, names: impl ExactSizeIterator<Item = &'n str>) {
         self.set(names.len());
         for name in names {
             self.simple(name);
@@ -294,7 +295,7 @@ impl<'a> Reply<'a> {
 
     /// Writes the header of an aggregate or of a bulk string.
     #[inline(always)]
-    pub fn header(&mut self, marker: u8, len: usize) {
+    pub(crate) fn header(&mut self, marker: u8, len: usize) {
         put_header(self.out.buffer(), marker, len);
     }
 

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
 /// The SHA-1 digest of a text, by which clients name a script.
-pub type Digest = [u8; 20];
+pub(crate) type Digest = [u8; 20];
 
 /// A digest in hexadecimal and lower case, as clients send it.
 pub(super) type Name = [u8; 40];
@@ -32,7 +32,7 @@ impl Hasher for FirstBytes {
 }
 
 /// Returns the digest of a text.
-pub fn digest(text: &[u8]) -> Digest {
+pub(crate) fn digest(text: &[u8]) -> Digest {
     Sha1::digest(text).into()
 }
 
@@ -57,7 +57,7 @@ static DIGITS: [u8; 256] = {
 };
 
 /// Parses a hexadecimal digest, in upper or lower case.
-pub fn parse_digest(text: &[u8]) -> Option<Digest> {
+pub(crate) fn parse_digest(text: &[u8]) -> Option<Digest> {
     let text: &[u8; 40] = text.try_into().ok()?;
     let (mut digest, mut all) = (Digest::default(), 0);
     for (byte, pair) in digest.iter_mut().zip(text.chunks_exact(2)) {

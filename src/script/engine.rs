@@ -35,27 +35,27 @@ const HANDLER: i32 = 1;
 const NAME: &[u8] = b"@user_script";
 
 /// A request that runs a script.
-pub struct Invocation<'a> {
+pub(crate) struct Invocation<'a> {
     /// Its arguments.
-    pub args: Args<'a>,
+    pub(crate) args: Args<'a>,
     /// Number of keys, which begin at the fourth argument.
-    pub keys: usize,
+    pub(crate) keys: usize,
     /// The protocol version of the client.
-    pub proto: Proto,
+    pub(crate) proto: Proto,
 }
 
 /// A compiled script.
 #[derive(Clone, Copy)]
-pub struct Compiled {
+pub(crate) struct Compiled {
     /// Reference to its function.
     function: i32,
     name: digest::Name,
     /// Its declared flags.
-    pub flags: Flags,
+    pub(crate) flags: Flags,
 }
 
 /// Runs the scripts of a worker.
-pub struct Engine {
+pub(crate) struct Engine {
     stack: Stack,
     /// Reference to the table with the globals of scripts.
     globals: i32,
@@ -63,6 +63,7 @@ pub struct Engine {
     driver: i32,
     compiled: ByName<(Compiled, Arc<LastUse>)>,
     /// How many scripts it has compiled.
+    #[cfg(test)]
     compilations: u64,
     /// The functions of each library, by its number.
     loaded: HashMap<u64, HashMap<String, i32>>,
@@ -85,7 +86,7 @@ impl Engine {
     /// # Errors
     ///
     /// There is not enough memory.
-    pub fn new(memory: usize, for_functions: bool) -> Result<Self, Error> {
+    pub(crate) fn new(memory: usize, for_functions: bool) -> Result<Self, Error> {
         let failed = |error: mlua::Error| Error::from(format!("ERR cannot run scripts: {error}"));
         let options = LuaOptions::new().catch_rust_panics(true);
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
@@ -125,6 +126,7 @@ impl Engine {
             globals,
             driver,
             compiled,
+            #[cfg(test)]
             compilations: 0,
             loaded: HashMap::new(),
             shell,
@@ -138,33 +140,34 @@ impl Engine {
     }
 
     /// Returns the memory limit, in bytes.
-    pub fn memory_limit(&self) -> usize {
+    pub(crate) fn memory_limit(&self) -> usize {
         self.memory
     }
 
     /// Returns whether the error of the last script has already been counted, by the command that returned it.
-    pub fn was_counted(&self) -> bool {
+    pub(crate) fn was_counted(&self) -> bool {
         self.scratch.is_counted
     }
 
     /// Returns whether a script has exhausted the memory. Then the next one needs a new state.
-    pub fn is_spent(&self) -> bool {
+    pub(crate) fn is_spent(&self) -> bool {
         self.is_spent
     }
 
     /// Returns a compiled script by its digest, in hexadecimal and lower case, if the server still knows it.
-    pub fn known(&self, name: &[u8], scripts: &Scripts) -> Option<Compiled> {
+    pub(crate) fn known(&self, name: &[u8], scripts: &Scripts) -> Option<Compiled> {
         let (compiled, last_use) = self.compiled.get(<&digest::Name>::try_from(name).ok()?)?;
         last_use.note(scripts).then_some(*compiled)
     }
 
     /// Returns how many scripts it has compiled.
-    pub fn compilations(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn compilations(&self) -> u64 {
         self.compilations
     }
 
     /// Forgets all scripts.
-    pub fn flush(&mut self) {
+    pub(crate) fn flush(&mut self) {
         for (_, (script, _)) in self.compiled.drain() {
             self.stack.forget(script.function);
         }
@@ -175,7 +178,7 @@ impl Engine {
     /// # Errors
     ///
     /// The script is not valid Lua.
-    pub fn compile(&mut self, script: &Script) -> Result<Compiled, Error> {
+    pub(crate) fn compile(&mut self, script: &Script) -> Result<Compiled, Error> {
         if let Some((compiled, last_use)) = self.compiled.get_mut(&script.name) {
             // The server may have forgotten the script and learned it again.
             if !Arc::ptr_eq(last_use, &script.last_use) {
@@ -186,7 +189,10 @@ impl Engine {
         if self.compiled.len() >= COMPILED_MAX {
             self.flush();
         }
-        self.compilations += 1;
+        #[cfg(test)]
+        {
+            self.compilations += 1;
+        }
         let (mut function, mut error) = (0, Vec::new());
         let globals = self.globals;
         let ended = self.stack.protect(&mut |lua| match lua.load(script.source(), NAME) {
@@ -214,7 +220,7 @@ impl Engine {
     }
 
     /// Collects garbage if there is much. To be called after each use. Returns the memory used, in bytes.
-    pub fn clean_up(&mut self) -> usize {
+    pub(crate) fn clean_up(&mut self) -> usize {
         let used = self.lua.used_memory();
         if used > self.clean_up_at { self.collect(used) } else { used }
     }
@@ -247,7 +253,7 @@ impl Engine {
     /// # Errors
     ///
     /// It ended with an error. See also [`Engine::was_counted`].
-    pub fn run(
+    pub(crate) fn run(
         &mut self,
         script: Compiled,
         call: &Invocation<'_>,
@@ -263,7 +269,7 @@ impl Engine {
     /// # Errors
     ///
     /// Its library could not be loaded, or it ended with an error.
-    pub fn run_function(
+    pub(crate) fn run_function(
         &mut self,
         (library, index): (&Library, usize),
         call: &Invocation<'_>,
@@ -286,7 +292,7 @@ impl Engine {
     /// # Errors
     ///
     /// It cannot be compiled, has raised an error, or registers no function.
-    pub fn load(&mut self, number: u64, code: &[u8]) -> Result<Vec<Function>, Error> {
+    pub(crate) fn load(&mut self, number: u64, code: &[u8]) -> Result<Vec<Function>, Error> {
         let (shell, loading, globals) = (self.shell, self.loading, self.globals);
         let find_in = |lua: Stack, globals: i32| {
             lua.push_kept(shell);
@@ -334,7 +340,7 @@ impl Engine {
     }
 
     /// Drops the libraries for which `is_kept` returns false.
-    pub fn keep_libraries(&mut self, is_kept: impl Fn(u64) -> bool) {
+    pub(crate) fn keep_libraries(&mut self, is_kept: impl Fn(u64) -> bool) {
         let stack = self.stack;
         self.loaded.retain(|number, functions| {
             let stays = is_kept(*number);

@@ -4,24 +4,24 @@ use crate::resp::{ArgsBuf, Decoder, Error, Limits};
 
 /// The declared flags of a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Flags(u8);
+pub(crate) struct Flags(u8);
 
 impl Flags {
     /// It changes nothing.
-    pub const NO_WRITES: Flags = Flags(1);
+    pub(crate) const NO_WRITES: Flags = Flags(1);
     /// It may run while the memory limit is exceeded.
-    pub const ALLOW_OOM: Flags = Flags(1 << 1);
+    pub(crate) const ALLOW_OOM: Flags = Flags(1 << 1);
     /// It may run on a replica that has lost its master.
-    pub const ALLOW_STALE: Flags = Flags(1 << 2);
+    pub(crate) const ALLOW_STALE: Flags = Flags(1 << 2);
     /// It does not run on clusters.
-    pub const NO_CLUSTER: Flags = Flags(1 << 3);
+    pub(crate) const NO_CLUSTER: Flags = Flags(1 << 3);
     /// It may use keys of several slots.
-    pub const ALLOW_CROSS_SLOT: Flags = Flags(1 << 4);
+    pub(crate) const ALLOW_CROSS_SLOT: Flags = Flags(1 << 4);
     /// It has no header, like all scripts before Redis 7.
-    pub const UNDECLARED: Flags = Flags(1 << 5);
+    pub(crate) const UNDECLARED: Flags = Flags(1 << 5);
 
     /// The flags by name.
-    pub const NAMED: [(&str, Flags); 5] = [
+    pub(crate) const NAMED: [(&str, Flags); 5] = [
         ("no-writes", Flags::NO_WRITES),
         ("allow-oom", Flags::ALLOW_OOM),
         ("allow-stale", Flags::ALLOW_STALE),
@@ -30,12 +30,12 @@ impl Flags {
     ];
 
     /// Returns whether all of `flags` are set.
-    pub fn has(self, flags: Flags) -> bool {
+    pub(crate) fn has(self, flags: Flags) -> bool {
         self.0 & flags.0 == flags.0
     }
 
     /// Sets flags.
-    pub fn add(&mut self, flags: Flags) {
+    pub(crate) fn add(&mut self, flags: Flags) {
         self.0 |= flags.0;
     }
 }

@@ -8,7 +8,6 @@ use super::pool::Pool;
 use super::running::Running;
 use crate::resp::Error;
 use bytes::Bytes;
-use std::panic::AssertUnwindSafe;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -46,14 +45,14 @@ impl LastUse {
 }
 
 /// A script.
-pub struct Script {
+pub(crate) struct Script {
     /// Its digest, and the same in hexadecimal.
-    pub digest: Digest,
+    pub(crate) digest: Digest,
     pub(super) name: Name,
     /// Its declared flags.
-    pub flags: Flags,
+    pub(crate) flags: Flags,
     /// The whole text.
-    pub text: Bytes,
+    pub(crate) text: Bytes,
     /// Where the Lua code begins.
     start: usize,
     pub(super) last_use: Arc<LastUse>,
@@ -67,7 +66,7 @@ impl Script {
     /// # Errors
     ///
     /// Its header is invalid.
-    pub fn new(digest: Digest, text: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn new(digest: Digest, text: &[u8]) -> Result<Self, Error> {
         let (flags, start) = header::parse(text)?;
         let name = hexadecimal(&digest);
         let (text, last_use) = (Bytes::copy_from_slice(text), Arc::default());
@@ -75,7 +74,7 @@ impl Script {
     }
 
     /// Returns its digest in hexadecimal.
-    pub fn name(&self) -> &[u8] {
+    pub(crate) fn name(&self) -> &[u8] {
         &self.name
     }
 
@@ -152,7 +151,7 @@ impl Known {
 
 /// The script cache, shared by all workers of a server.
 #[derive(Default)]
-pub struct Scripts {
+pub(crate) struct Scripts {
     known: Mutex<Known>,
     /// Number of scripts added.
     added: AtomicU64,
@@ -161,13 +160,13 @@ pub struct Scripts {
     /// Bytes used by the Lua states of all workers: those for scripts, and those for functions.
     memory: [AtomicU64; 2],
     /// Scripts may call commands that are otherwise denied (`DEBUG SET-DISABLE-DENY-SCRIPTS`).
-    pub allows_all: AtomicBool,
+    pub(crate) allows_all: AtomicBool,
     /// The libraries of functions.
-    pub libraries: Libraries,
+    pub(crate) libraries: Libraries,
     /// The state of the running script.
-    pub running: Running,
+    pub(crate) running: Running,
     /// On a coordinator: the threads of scripts that use several nodes.
-    pub(crate) pool: AssertUnwindSafe<Pool>,
+    pub(crate) pool: Pool,
 }
 
 impl Scripts {
@@ -176,7 +175,7 @@ impl Scripts {
     }
 
     /// Returns the script with this digest; `is_loaded` marks it as loaded explicitly.
-    pub fn get(&self, digest: &Digest, is_loaded: bool) -> Option<Arc<Script>> {
+    pub(crate) fn get(&self, digest: &Digest, is_loaded: bool) -> Option<Arc<Script>> {
         let mut known = self.known();
         let script = known.get(digest)?.clone();
         script.last_use.note(self);
@@ -193,12 +192,12 @@ impl Scripts {
     }
 
     /// Returns whether a script was loaded explicitly (SCRIPT LOAD).
-    pub fn is_loaded(&self, digest: &Digest) -> bool {
+    pub(crate) fn is_loaded(&self, digest: &Digest) -> bool {
         self.known().loaded.contains_key(digest)
     }
 
     /// Returns whether there is a script with this digest.
-    pub fn contains(&self, digest: &Digest) -> bool {
+    pub(crate) fn contains(&self, digest: &Digest) -> bool {
         self.known().get(digest).is_some()
     }
 
@@ -210,7 +209,7 @@ impl Scripts {
     }
 
     /// Adds a script that can be compiled.
-    pub fn add(&self, script: &Arc<Script>, is_loaded: bool) {
+    pub(crate) fn add(&self, script: &Arc<Script>, is_loaded: bool) {
         let mut known = self.known();
         let added = self.added.fetch_add(1, Relaxed) + 1;
         if let Some(before) = known.remove(&script.digest) {
@@ -224,7 +223,7 @@ impl Scripts {
     }
 
     /// Removes all scripts, and resets the settings of libraries that they have changed.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         libs::reset();
         let mut known = self.known();
         let flushed = Some(Instant::now());
@@ -234,38 +233,38 @@ impl Scripts {
     }
 
     /// Returns how many scripts were evicted since the start or since this was reset.
-    pub fn evicted(&self) -> u64 {
+    pub(crate) fn evicted(&self) -> u64 {
         self.known().evicted
     }
 
     /// Resets the number of evicted scripts.
-    pub fn reset_evicted(&self) {
+    pub(crate) fn reset_evicted(&self) {
         self.known().evicted = 0;
     }
 
     /// Returns the number of flushes: a worker that has seen fewer must flush its own scripts.
-    pub fn flushes(&self) -> u64 {
+    pub(crate) fn flushes(&self) -> u64 {
         self.flushes.load(Relaxed)
     }
 
     /// Returns whether the last flush was less than `time` ago.
-    pub fn were_flushed_within(&self, time: Duration) -> bool {
+    pub(crate) fn were_flushed_within(&self, time: Duration) -> bool {
         self.known().flushed.is_some_and(|flushed| flushed.elapsed() < time)
     }
 
     /// Updates the memory used by a Lua state.
-    pub fn note_memory(&self, for_functions: bool, before: usize, now: usize) {
+    pub(crate) fn note_memory(&self, for_functions: bool, before: usize, now: usize) {
         let change = (now as u64).wrapping_sub(before as u64);
         self.memory[usize::from(for_functions)].fetch_add(change, Relaxed);
     }
 
     /// Returns the bytes used by the Lua states of all workers: those for scripts, and those for functions.
-    pub fn memory(&self) -> [u64; 2] {
+    pub(crate) fn memory(&self) -> [u64; 2] {
         [0, 1].map(|at: usize| self.memory[at].load(Relaxed))
     }
 
     /// Returns the number of scripts, and their total size in bytes.
-    pub fn sizes(&self) -> (usize, usize) {
+    pub(crate) fn sizes(&self) -> (usize, usize) {
         let known = self.known();
         (known.loaded.len() + known.evaluated.len(), known.bytes)
     }

@@ -16,13 +16,13 @@ const BAD_NAME: Error = Error::new(
 
 /// A function of a library.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Function {
+pub(crate) struct Function {
     /// Its name, which is case-insensitive in calls.
-    pub name: String,
+    pub(crate) name: String,
     /// Its description, if the library gives one.
-    pub description: Option<Vec<u8>>,
+    pub(crate) description: Option<Vec<u8>>,
     /// Its declared flags.
-    pub flags: Flags,
+    pub(crate) flags: Flags,
 }
 
 impl Function {
@@ -33,27 +33,27 @@ impl Function {
 }
 
 /// A library.
-pub struct Library {
+pub(crate) struct Library {
     /// A unique number; a replacement with the same name gets another one.
-    pub number: u64,
+    pub(crate) number: u64,
     /// Its name.
-    pub name: String,
+    pub(crate) name: String,
     /// The whole text.
-    pub code: Bytes,
+    pub(crate) code: Bytes,
     /// The digest of the text.
-    pub digest: Digest,
+    pub(crate) digest: Digest,
     /// Its functions, in order of registration.
-    pub functions: Vec<Function>,
+    pub(crate) functions: Vec<Function>,
     /// When it was loaded: see [`Notice::stamp`].
-    pub stamp: AtomicU64,
+    pub(crate) stamp: AtomicU64,
 }
 
 /// The content of a library's first line.
-pub struct Metadata {
+pub(crate) struct Metadata {
     /// The name of the library.
-    pub name: String,
+    pub(crate) name: String,
     /// Where the Lua code begins: at the line break, so that line numbers stay the same.
-    pub start: usize,
+    pub(crate) start: usize,
 }
 
 /// Returns whether this is a valid name of a library or function.
@@ -67,7 +67,7 @@ impl Metadata {
     /// # Errors
     ///
     /// The line is invalid.
-    pub fn parse(code: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn parse(code: &[u8]) -> Result<Self, Error> {
         const INVALID: Error = Error::new("ERR Invalid library metadata");
         let Some(line) = code.strip_prefix(b"#!") else {
             return Err(Error::new("ERR Missing library metadata"));
@@ -98,7 +98,7 @@ impl Metadata {
 }
 
 /// An immutable list of libraries; a change replaces the list.
-pub type LibraryList = Arc<Vec<Arc<Library>>>;
+pub(crate) type LibraryList = Arc<Vec<Arc<Library>>>;
 
 /// Maximum size of all libraries in bytes, and of the names of removed ones.
 pub(super) const BYTES_MAX: usize = 64 << 20;
@@ -111,13 +111,13 @@ const REPEATED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The state of a library, as servers send it to each other.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Notice {
+pub(crate) struct Notice {
     /// When it was last changed.
-    pub stamp: u64,
+    pub(crate) stamp: u64,
     /// Its name.
-    pub name: String,
+    pub(crate) name: String,
     /// The whole text; `None` if it was removed.
-    pub code: Option<Bytes>,
+    pub(crate) code: Option<Bytes>,
 }
 
 impl Notice {
@@ -206,7 +206,7 @@ impl State {
 
 impl Library {
     /// Returns its size in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.code.len() + self.functions.iter().map(Function::bytes).sum::<usize>()
     }
 
@@ -227,7 +227,7 @@ impl Library {
 
 /// The libraries, shared by all workers of a server.
 #[derive(Default)]
-pub struct Libraries {
+pub(crate) struct Libraries {
     state: Mutex<State>,
     /// Number of changes.
     changes: AtomicU64,
@@ -240,12 +240,12 @@ impl Libraries {
     }
 
     /// Returns a number for a new library.
-    pub fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.numbers.fetch_add(1, Relaxed) + 1
     }
 
     /// Returns the libraries, sorted by name.
-    pub fn all(&self) -> LibraryList {
+    pub(crate) fn all(&self) -> LibraryList {
         self.state().list.clone()
     }
 
@@ -265,12 +265,12 @@ impl Libraries {
     }
 
     /// Returns the number of changes.
-    pub fn changes(&self) -> u64 {
+    pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Relaxed)
     }
 
     /// Returns the library with a function of this name, and the function's index.
-    pub fn find(&self, name: &[u8]) -> Option<(Arc<Library>, usize)> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<(Arc<Library>, usize)> {
         let list = self.all();
         list.iter().find_map(|library| {
             let is_it = |function: &Function| function.name.as_bytes().eq_ignore_ascii_case(name);
@@ -284,7 +284,12 @@ impl Libraries {
     /// # Errors
     ///
     /// A library or function of the same name exists, or there would be too much code.
-    pub fn add(&self, new: Vec<Library>, replaces: bool, flushes: bool) -> Result<(), Error> {
+    pub(crate) fn add(
+        &self,
+        new: Vec<Library>,
+        replaces: bool,
+        flushes: bool,
+    ) -> Result<(), Error> {
         let mut state = self.state();
         let mut next = if flushes { Vec::new() } else { (*state.list).clone() };
         let stamp = state.next_stamp();
@@ -313,7 +318,7 @@ impl Libraries {
     }
 
     /// Removes a library. Returns whether it existed.
-    pub fn remove(&self, name: &[u8]) -> bool {
+    pub(crate) fn remove(&self, name: &[u8]) -> bool {
         let mut state = self.state();
         let is_other = |library: &&Arc<Library>| library.name.as_bytes() != name;
         let rest: Vec<_> = state.list.iter().filter(is_other).cloned().collect();
@@ -327,7 +332,7 @@ impl Libraries {
     }
 
     /// Removes all libraries.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let mut state = self.state();
         let stamp = state.next_stamp();
         state.replace(Vec::new(), stamp);
@@ -335,7 +340,7 @@ impl Libraries {
     }
 
     /// Reverts the change from one list to another, but no later changes.
-    pub fn take_back(&self, before: &LibraryList, after: &LibraryList) {
+    pub(crate) fn take_back(&self, before: &LibraryList, after: &LibraryList) {
         let is_in = |library: &Arc<Library>, list: &LibraryList| {
             list.iter().any(|other| Arc::ptr_eq(other, library))
         };
@@ -358,7 +363,7 @@ impl Libraries {
     }
 
     /// Returns the notices for other servers: one for each library that exists or was removed.
-    pub fn notices(&self) -> Vec<Notice> {
+    pub(crate) fn notices(&self) -> Vec<Notice> {
         let state = self.state();
         let removed = state.removed.iter();
         let removed =
@@ -368,14 +373,14 @@ impl Libraries {
 
     /// Takes the time of another server's latest change, so that the next change here is later. Returns a checksum of
     /// the libraries, and the time of the latest known change.
-    pub fn compare(&self, latest: u64) -> (u64, u64) {
+    pub(crate) fn compare(&self, latest: u64) -> (u64, u64) {
         let mut state = self.state();
         state.latest = state.latest.max(latest);
         (state.digest, state.latest)
     }
 
     /// Returns those notices of another server that are newer than what is known here, the oldest first.
-    pub fn news(&self, mut notices: Vec<Notice>) -> Vec<Notice> {
+    pub(crate) fn news(&self, mut notices: Vec<Notice>) -> Vec<Notice> {
         let mut state = self.state();
         notices.retain(|notice| {
             let Some(own) = state.notice(&notice.name) else { return true };
@@ -392,7 +397,7 @@ impl Libraries {
     /// Applies a notice of another server. `library` is the loaded library, or `None` if it was removed. Of libraries
     /// with functions of the same name, only the newest stays. The server that made the change has checked the size of
     /// the code: if others refused it, they would never agree.
-    pub fn follow(&self, notice: &Notice, library: Option<Library>) {
+    pub(crate) fn follow(&self, notice: &Notice, library: Option<Library>) {
         let mut state = self.state();
         state.latest = state.latest.max(notice.stamp);
         // The library may have changed since the call of `news`.

@@ -6,7 +6,7 @@ use crate::resp::{Args, Output, Proto};
 use std::cell::Cell;
 
 /// Services of the server for a script.
-pub trait Host {
+pub(crate) trait Host {
     /// Executes a command and writes its reply, which may be an error. Returns whether [`Host::is_killed`] must be
     /// called next, because the last time was long ago.
     fn call(&mut self, args: Args<'_>, proto: Proto, reply: &mut Output) -> bool;

@@ -29,18 +29,18 @@ const BUSY_FUNCTION: Error = Error::new(
 
 /// Details of a script that takes too long.
 #[derive(Clone, Debug, Default)]
-pub struct Details {
+pub(crate) struct Details {
     /// The name of the function; empty for a script.
-    pub name: String,
+    pub(crate) name: String,
     /// The request that runs it.
-    pub command: Vec<Vec<u8>>,
+    pub(crate) command: Vec<Vec<u8>>,
     /// When it was started.
-    pub begun: Option<Instant>,
+    pub(crate) begun: Option<Instant>,
 }
 
 /// The state of the script that is running, if one is.
 #[derive(Default)]
-pub struct Running {
+pub(crate) struct Running {
     state: AtomicU8,
     /// Set if the script takes too long.
     details: Mutex<Option<Details>>,
@@ -48,12 +48,12 @@ pub struct Running {
 
 impl Running {
     /// Records that a script or function starts.
-    pub fn begin(&self, is_function: bool) {
+    pub(crate) fn begin(&self, is_function: bool) {
         self.state.store(if is_function { RUNNING | FUNCTION } else { RUNNING }, Release);
     }
 
     /// Records that the script has ended.
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         if self.state.load(SeqCst) & SLOW != 0 {
             *self.details() = None;
         }
@@ -61,12 +61,12 @@ impl Running {
     }
 
     /// Returns whether a script or function is running.
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.state.load(SeqCst) & RUNNING != 0
     }
 
     /// Records that the script takes too long. Sets its details, and allows others to kill it.
-    pub fn describe(&self, details: Details) {
+    pub(crate) fn describe(&self, details: Details) {
         *self.details() = Some(details);
         self.state.fetch_or(SLOW, SeqCst);
     }
@@ -85,7 +85,7 @@ impl Running {
     /// # Errors
     ///
     /// It is a script.
-    pub fn function(&self) -> Result<Option<Details>, Error> {
+    pub(crate) fn function(&self) -> Result<Option<Details>, Error> {
         let details = self.details().clone();
         if details.as_ref().is_some_and(|details| details.name.is_empty()) {
             return Err(BUSY_SCRIPT);
@@ -98,7 +98,7 @@ impl Running {
     }
 
     /// Must be called before the script writes. Afterwards, it cannot be killed. Returns false if it was killed before.
-    pub fn begin_write(&self) -> bool {
+    pub(crate) fn begin_write(&self) -> bool {
         let state = self.state.load(SeqCst);
         if state & SLOW == 0 {
             // Other threads change only the state of a slow script, so this needs no slower atomic operation.
@@ -109,17 +109,17 @@ impl Running {
     }
 
     /// Returns whether the script takes too long.
-    pub fn is_slow(&self) -> bool {
+    pub(crate) fn is_slow(&self) -> bool {
         self.state.load(SeqCst) & SLOW != 0
     }
 
     /// Returns whether it has been killed.
-    pub fn is_killed(&self) -> bool {
+    pub(crate) fn is_killed(&self) -> bool {
         self.state.load(SeqCst) & KILLED != 0
     }
 
     /// Returns the error for other clients while the script takes too long.
-    pub fn busy(&self) -> Error {
+    pub(crate) fn busy(&self) -> Error {
         let is_function = self.state.load(SeqCst) & FUNCTION != 0;
         if is_function { BUSY_FUNCTION } else { BUSY_SCRIPT }
     }
@@ -129,7 +129,7 @@ impl Running {
     /// # Errors
     ///
     /// The script has written, it is of the other kind, or none takes too long.
-    pub fn kill(&self, is_function: bool) -> Result<(), Error> {
+    pub(crate) fn kill(&self, is_function: bool) -> Result<(), Error> {
         let refused = |state: u8| match state {
             _ if state & SLOW == 0 => Some(NOT_BUSY),
             _ if state & WRITTEN != 0 => Some(UNKILLABLE),

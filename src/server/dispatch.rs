@@ -30,11 +30,11 @@ const NO_DEBUG: Error = Error::new(
 );
 
 /// Maximum number of requests that are decoded and prefetched together.
-pub const BATCH_MAX: usize = 16;
+pub(crate) const BATCH_MAX: usize = 16;
 
 /// The outcome of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// It was answered.
     Done {
         /// Whether the reply is an error.
@@ -51,7 +51,7 @@ pub enum Outcome {
 }
 
 /// How a role (node or coordinator) executes requests. Each worker has its own instance.
-pub trait Service: 'static {
+pub(crate) trait Service: 'static {
     /// What it does with large requests, which are read into their own buffers for it.
     const USAGE: Usage;
     /// Whether it executes pipelined PUBLISH requests together. The mere possibility costs a coordinator, which forwards
@@ -120,27 +120,27 @@ pub trait Service: 'static {
 }
 
 /// The context in which a request is executed.
-pub struct Call<'a> {
+pub(crate) struct Call<'a> {
     /// The server.
-    pub server: &'a Server,
+    pub(crate) server: &'a Server,
     /// The connection's state.
-    pub session: &'a mut Session,
+    pub(crate) session: &'a mut Session,
     /// The connection's replies.
-    pub replies: &'a Rc<RefCell<Replies>>,
+    pub(crate) replies: &'a Rc<RefCell<Replies>>,
     /// The time, in milliseconds since 1970.
-    pub now: u64,
+    pub(crate) now: u64,
     /// When execution of the request began.
-    pub started: Timestamp,
+    pub(crate) started: Timestamp,
     /// The worker's counters.
-    pub stats: &'a Arc<WorkerStats>,
+    pub(crate) stats: &'a Arc<WorkerStats>,
     /// State of the service for a request that the connection is to retry.
-    pub pending: &'a mut Option<Box<dyn Any>>,
+    pub(crate) pending: &'a mut Option<Box<dyn Any>>,
 }
 
 impl Call<'_> {
     /// Replies at once with the output of `write`, or with its error.
     #[inline(always)]
-    pub fn answer(
+    pub(crate) fn answer(
         &mut self,
         write: impl FnOnce(&mut Session, &mut Reply<'_>) -> Result<(), Error>,
     ) -> Outcome {
@@ -168,7 +168,7 @@ impl Call<'_> {
     }
 
     /// Replies with the reason why the request cannot be executed now.
-    pub fn reject_request(&mut self, error: Error) -> Outcome {
+    pub(crate) fn reject_request(&mut self, error: Error) -> Outcome {
         self.refuse(with_node(error, self.session));
         Outcome::Refused
     }
@@ -219,7 +219,7 @@ impl Call<'_> {
     }
 
     /// Replies with an error.
-    pub fn refuse(&mut self, error: Error) -> Outcome {
+    pub(crate) fn refuse(&mut self, error: Error) -> Outcome {
         self.answer(|_, _| Err(error))
     }
 }

@@ -100,7 +100,7 @@ impl WorkerHandle {
 /// Opens connections to a server from within its process. These are logged in, and do not appear in client lists and
 /// statistics.
 #[derive(Clone)]
-pub struct LoopbackConnector {
+pub(crate) struct LoopbackConnector {
     server: Arc<Server>,
     handle: WorkerHandle,
 }

@@ -46,7 +46,7 @@ const LENT_BYTES_MIN: usize = 1 << 20;
 
 /// What a service does with a large request instead of copying it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Usage {
+pub(crate) enum Usage {
     /// It keeps the large argument, for long: the buffer must not take more memory than a copy.
     Keep,
     /// It forwards the whole request.

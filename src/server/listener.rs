@@ -12,31 +12,24 @@ use std::time::Duration;
 const TLS_PORT: &str = "--tls-port";
 
 /// The sockets of a server, bound before anything else is started.
-pub struct Listeners {
+pub(crate) struct Listeners {
     pub(super) tcp: Vec<TcpListener>,
     pub(super) tls: Vec<TcpListener>,
     pub(super) unix: Option<UnixListener>,
     unix_path: Option<String>,
     /// The address it listens on, with the real port if 0 was requested. It is that for TLS if there is no other, or
     /// with `tls-cluster`.
-    pub addr: SocketAddr,
+    pub(crate) addr: SocketAddr,
 }
 
 impl Listeners {
     /// Listens on `addr` (`127.0.0.1:6379`, `[::1]:6379`, `name:6379`, port 0 for a free one), and on the Unix
     /// socket of the configuration if there is one. With `tls-port`, it listens there too, and port 0 means none.
+    /// `by` describes in errors where the address was set.
     ///
     /// # Errors
     /// The address is invalid or in use; the message says what to do.
-    pub fn bind(addr: &str, config: &Config) -> Result<Self> {
-        Self::bind_by(addr, config, "ADDR, the first argument")
-    }
-
-    /// Does the same. `by` describes in errors where the address was set.
-    ///
-    /// # Errors
-    /// As [`Listeners::bind`].
-    pub fn bind_by(addr: &str, config: &Config, by: &str) -> Result<Self> {
+    pub(crate) fn bind(addr: &str, config: &Config, by: &str) -> Result<Self> {
         Self::bind_for(addr, config, by, true)
     }
 

@@ -3,7 +3,7 @@
 
 use super::coalesce::Coalescer;
 use super::failure::NodeReply;
-use crate::resp::{Error, Output};
+use crate::resp::Output;
 use bytes::Bytes;
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -29,9 +29,9 @@ const REQUEST_MEMORY: usize = 256;
 const PARTS_STEP: usize = 64 * 1024;
 
 /// The queue of a connection's replies. With its reference count it just fits into an allocation of 256 bytes.
-pub struct Replies {
+pub(crate) struct Replies {
     /// Replies that can be written now.
-    pub ready: Output,
+    pub(crate) ready: Output,
     /// The places from the first missing reply on.
     places: VecDeque<Place>,
     /// The number of the first place.
@@ -54,7 +54,7 @@ pub struct Replies {
     /// after a large one.
     recent: u32,
     /// Replies are being discarded (`CLIENT REPLY OFF`).
-    pub muted: bool,
+    pub(crate) muted: bool,
     /// Where they are written. In a box, since few connections need it.
     void: Option<Box<Output>>,
     /// Wakes the connection's task, which runs on the same worker.
@@ -84,9 +84,6 @@ enum Place {
     /// Like `Waiting`, but some parts of the reply have arrived.
     Partial(Box<Partial>),
 }
-
-/// The reply of a node to a part of a request, or why there is none.
-pub type PartReply = Result<Bytes, Error>;
 
 /// Replies to some parts of a request. They are kept here instead of with the request, so that they are charged to the
 /// client and freed with its connection, even if another node takes long.
@@ -147,12 +144,12 @@ impl Replies {
 
     /// Returns the recent size of nodes' replies.
     #[inline]
-    pub fn recent(&self) -> usize {
+    pub(crate) fn recent(&self) -> usize {
         self.recent as usize
     }
 
     /// A node has sent a large reply that is dropped: the next ones are expected to be large as well.
-    pub fn expect_large(&mut self) {
+    pub(crate) fn expect_large(&mut self) {
         // It falls when the place is filled with an error.
         self.recent = self.recent.max(narrow(2 * REPLY_BYTES_MAX));
     }
@@ -168,12 +165,12 @@ impl Replies {
     }
 
     /// Returns the number of missing replies.
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.waiting as usize
     }
 
     /// Returns the number of bytes of replies that are not sent yet.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.ready.len() + self.early + self.uncounted()
     }
 
@@ -196,14 +193,14 @@ impl Replies {
     }
 
     /// Returns the number of bytes held for the client, plus the expected size of missing replies.
-    pub fn expected_bytes(&self) -> usize {
+    pub(crate) fn expected_bytes(&self) -> usize {
         self.bytes() + self.parts + self.requests + usize::from(self.unsized_) * self.recent()
     }
 
     /// Returns whether another request may be executed, given the bytes held and expected; at most `most` requests may
     /// be in flight.
     #[inline(always)]
-    pub fn has_room(&self, most: impl FnOnce() -> usize) -> bool {
+    pub(crate) fn has_room(&self, most: impl FnOnce() -> usize) -> bool {
         if self.waiting == 0 {
             return self.ready.len() < REPLY_BYTES_MAX;
         }
@@ -214,7 +211,7 @@ impl Replies {
 
     /// Returns the output for the next local reply.
     #[inline]
-    pub fn writer(&mut self) -> &mut Output {
+    pub(crate) fn writer(&mut self) -> &mut Output {
         if self.places.is_empty() && !self.muted { &mut self.ready } else { self.other_writer() }
     }
 
@@ -236,7 +233,7 @@ impl Replies {
 
     /// Reserves a place for the reply to a request of this size; `short` says that the reply is known to be short.
     /// Returns the place's number.
-    pub fn reserve(&mut self, request_bytes: usize, short: bool) -> u64 {
+    pub(crate) fn reserve(&mut self, request_bytes: usize, short: bool) -> u64 {
         let request_bytes = narrow(request_bytes);
         self.count_last();
         self.counted = 0;
@@ -258,7 +255,7 @@ impl Replies {
     }
 
     /// Ends a batch: the replies to its requests are written together.
-    pub fn end_batch(&mut self) {
+    pub(crate) fn end_batch(&mut self) {
         let end = self.next_place();
         if self.waiting > 0 && self.batches.back() != Some(&end) {
             self.batches.push_back(end);
@@ -310,17 +307,17 @@ impl Replies {
     }
 
     /// Fills a reserved place. Wakes the connection when there is something to write.
-    pub fn fill(&mut self, place: u64, reply: &[u8]) {
+    pub(crate) fn fill(&mut self, place: u64, reply: &[u8]) {
         self.fill_with(place, reply.len(), |output| output.extend(reply));
     }
 
     /// The same for a reply that is not copied if it is large.
-    pub fn fill_shared(&mut self, place: u64, reply: &Bytes) {
+    pub(crate) fn fill_shared(&mut self, place: u64, reply: &Bytes) {
         self.fill_with(place, reply.len(), |output| output.extend_shared(reply));
     }
 
     /// Fills a place with the content of an output, without copying it.
-    pub fn fill_from(&mut self, place: u64, reply: &mut Output) {
+    pub(crate) fn fill_from(&mut self, place: u64, reply: &mut Output) {
         self.fill_with(place, reply.len(), |output| output.append(reply));
     }
 

@@ -27,11 +27,11 @@ use tokio::task::JoinSet;
 const DRAIN: Duration = Duration::from_secs(5);
 
 /// A running server.
-pub struct Running {
+pub(crate) struct Running {
     /// Its shared state.
-    pub server: Arc<Server>,
+    pub(crate) server: Arc<Server>,
     /// Opens connections to itself.
-    pub loopback: LoopbackConnector,
+    pub(crate) loopback: LoopbackConnector,
     workers: Arc<Workers>,
     /// Closed when all workers have closed its connections.
     drained: Mutex<Receiver<()>>,
@@ -40,12 +40,12 @@ pub struct Running {
 
 impl Running {
     /// Makes [`Running::join`] also wait for another thread, which must end when the server stops.
-    pub fn adopt(&mut self, thread: JoinHandle<()>) {
+    pub(crate) fn adopt(&mut self, thread: JoinHandle<()>) {
         self.threads.push(thread);
     }
 
     /// Waits until all its threads have ended.
-    pub fn join(self) {
+    pub(crate) fn join(self) {
         self.drained.into_inner().recv().ok();
         let workers = Arc::into_inner(self.workers).into_iter().flat_map(Workers::end);
         for thread in workers.chain(self.threads) {
@@ -60,7 +60,7 @@ impl Running {
 ///
 /// # Errors
 /// Threads or their runtimes cannot be created.
-pub fn start<S, F>(server: Arc<Server>, listeners: Listeners, make: F) -> Result<Running>
+pub(crate) fn start<S, F>(server: Arc<Server>, listeners: Listeners, make: F) -> Result<Running>
 where
     S: Service,
     F: Fn(usize) -> S + Clone + Send + 'static,

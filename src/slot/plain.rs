@@ -4,7 +4,7 @@ use super::crc::crc16;
 use memchr::memchr;
 
 /// The number of slots.
-pub const SLOTS: usize = 16_384;
+pub(crate) const SLOTS: usize = 16_384;
 
 /// Returns the slot of a key without rules, which cluster-aware clients compute.
 #[inline(always)]

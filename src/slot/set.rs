@@ -22,7 +22,7 @@ impl SlotSet {
     }
 
     /// Returns the set of one slot.
-    pub fn of(slot: u16) -> Self {
+    pub(crate) fn of(slot: u16) -> Self {
         let mut one = SlotSet::default();
         one.insert(slot..slot + 1);
         one
@@ -44,7 +44,7 @@ impl SlotSet {
     }
 
     /// Removes slots.
-    pub fn remove(&mut self, slots: Range<u16>) {
+    pub(crate) fn remove(&mut self, slots: Range<u16>) {
         for slot in slots {
             self.0[usize::from(slot / 64)] &= !(1 << (slot % 64));
         }
@@ -63,14 +63,14 @@ impl SlotSet {
     }
 
     /// Returns the slots that are in both sets.
-    pub fn and(&self, other: &SlotSet) -> SlotSet {
+    pub(crate) fn and(&self, other: &SlotSet) -> SlotSet {
         let mut both = self.clone();
         both.0.iter_mut().zip(&other.0).for_each(|(mine, theirs)| *mine &= theirs);
         both
     }
 
     /// Returns the slots as runs, in order.
-    pub fn runs(&self) -> Vec<Range<u16>> {
+    pub(crate) fn runs(&self) -> Vec<Range<u16>> {
         let mut runs: Vec<Range<u16>> = Vec::new();
         for (first, mut word) in (0..SLOTS as u16).step_by(64).zip(self.0) {
             while word != 0 {
@@ -94,12 +94,12 @@ impl SlotSet {
     }
 
     /// Returns the number of slots.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
     /// Returns the first slot from `slot` on that it contains and that has the same remainder by `STEP` as `slot`.
-    pub fn next_by<const STEP: usize>(&self, slot: u16) -> Option<u16> {
+    pub(crate) fn next_by<const STEP: usize>(&self, slot: u16) -> Option<u16> {
         const { assert!(STEP.is_power_of_two() && STEP < 64) };
         let every = (u64::MAX / ((1 << STEP) - 1)) << (usize::from(slot) % STEP);
         let first = usize::from(slot / 64);
@@ -112,7 +112,7 @@ impl SlotSet {
     }
 
     /// Returns whether it is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.iter().all(|&word| word == 0)
     }
 }

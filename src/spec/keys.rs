@@ -41,42 +41,43 @@ pub struct Keys {
 
 impl Keys {
     /// No argument is a key.
-    pub const NONE: Keys = Keys::new(&[]);
+    pub(crate) const NONE: Keys = Keys::new(&[]);
     /// The first argument.
-    pub const ONE: Keys = Keys { is_one: true, ..Keys::new(&[at(1, 1, 1)]) };
+    pub(crate) const ONE: Keys = Keys { is_one: true, ..Keys::new(&[at(1, 1, 1)]) };
     /// The first and the second argument, accessed in the same way.
-    pub const PAIR: Keys = Keys::new(&[at(1, 2, 1)]);
+    pub(crate) const PAIR: Keys = Keys::new(&[at(1, 2, 1)]);
     /// The first and the second argument, accessed differently.
-    pub const TWO: Keys = Keys::new(&[at(1, 1, 1), at(2, 2, 1)]);
+    pub(crate) const TWO: Keys = Keys::new(&[at(1, 1, 1), at(2, 2, 1)]);
     /// All arguments.
-    pub const ALL: Keys = Keys::new(&[at(1, -1, 1)]);
+    pub(crate) const ALL: Keys = Keys::new(&[at(1, -1, 1)]);
     /// The first argument, and all others, which are accessed differently.
-    pub const FIRST_AND_REST: Keys = Keys::new(&[at(1, 1, 1), at(2, -1, 1)]);
+    pub(crate) const FIRST_AND_REST: Keys = Keys::new(&[at(1, 1, 1), at(2, -1, 1)]);
     /// The second argument, and all after it, which are accessed differently.
-    pub const SECOND_AND_REST: Keys = Keys::new(&[at(2, 2, 1), at(3, -1, 1)]);
+    pub(crate) const SECOND_AND_REST: Keys = Keys::new(&[at(2, 2, 1), at(3, -1, 1)]);
     /// All arguments except the last.
-    pub const ALL_BUT_LAST: Keys = Keys::new(&[at(1, -2, 1)]);
+    pub(crate) const ALL_BUT_LAST: Keys = Keys::new(&[at(1, -2, 1)]);
     /// Every other argument, as in key, value, key, value.
-    pub const PAIRS: Keys = Keys::new(&[at(1, -1, 2)]);
+    pub(crate) const PAIRS: Keys = Keys::new(&[at(1, -1, 2)]);
     /// The first argument of a subcommand.
-    pub const SUBCOMMAND: Keys = Keys::new(&[at(2, 2, 1)]);
+    pub(crate) const SUBCOMMAND: Keys = Keys::new(&[at(2, 2, 1)]);
     /// All arguments of a subcommand.
-    pub const SUBCOMMAND_ALL: Keys = Keys::new(&[at(2, -1, 1)]);
+    pub(crate) const SUBCOMMAND_ALL: Keys = Keys::new(&[at(2, -1, 1)]);
     /// The first argument is the number of keys, which follow it.
-    pub const COUNTED: Keys = Keys::new(&[KeyRange::Counted(1)]);
+    pub(crate) const COUNTED: Keys = Keys::new(&[KeyRange::Counted(1)]);
     /// The first argument is the number of keys, which follow it, each with a value.
     pub(crate) const COUNTED_PAIRS: Keys = Keys { counted_step: 2, ..Keys::COUNTED };
     /// The second argument is the number of keys, which follow it.
-    pub const COUNTED_SECOND: Keys = Keys::new(&[KeyRange::Counted(2)]);
+    pub(crate) const COUNTED_SECOND: Keys = Keys::new(&[KeyRange::Counted(2)]);
     /// The first argument, and the keys whose number is the second one.
-    pub const FIRST_AND_COUNTED: Keys = Keys::new(&[at(1, 1, 1), KeyRange::Counted(2)]);
+    pub(crate) const FIRST_AND_COUNTED: Keys = Keys::new(&[at(1, 1, 1), KeyRange::Counted(2)]);
     /// The first argument, for commands of which a coordinator checks other arguments as well.
-    pub const FIRST: Keys = Keys::new(&[at(1, 1, 1)]);
+    pub(crate) const FIRST: Keys = Keys::new(&[at(1, 1, 1)]);
     /// The first argument, and the one after the option `STORE`.
-    pub const FIRST_AND_STORE: Keys = Keys::new(&[at(1, 1, 1), KeyRange::Option("STORE", 2)]);
+    pub(crate) const FIRST_AND_STORE: Keys =
+        Keys::new(&[at(1, 1, 1), KeyRange::Option("STORE", 2)]);
 
     /// Creates a set of key ranges.
-    pub const fn new(ranges: &'static [KeyRange]) -> Self {
+    pub(crate) const fn new(ranges: &'static [KeyRange]) -> Self {
         Keys { ranges, is_one: false, counted_step: 1 }
     }
 
@@ -88,13 +89,13 @@ impl Keys {
 
     /// Returns whether the first argument is the only key.
     #[inline]
-    pub fn is_one(self) -> bool {
+    pub(crate) fn is_one(self) -> bool {
         self.is_one
     }
 
     /// Returns the indexes of the first and the last key, and the distance between keys, as in `COMMAND`. Leaves out
     /// keys that this form cannot describe.
-    pub fn legacy(self) -> (i8, i8, i8) {
+    pub(crate) fn legacy(self) -> (i8, i8, i8) {
         match (self.ranges.first(), self.ranges.last()) {
             (Some(&KeyRange::At { first, .. }), Some(&KeyRange::At { last, step, .. })) => {
                 (first, last, step)
@@ -105,13 +106,13 @@ impl Keys {
     }
 
     /// Returns whether the positions of the keys depend on the values of arguments.
-    pub fn are_movable(self) -> bool {
+    pub(crate) fn are_movable(self) -> bool {
         !self.ranges.iter().all(|range| matches!(range, KeyRange::At { .. }))
     }
 
     /// Returns the indexes of the keys. There are none if a number of keys is invalid.
     #[inline]
-    pub fn positions(self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
+    pub(crate) fn positions(self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
         let range = |at| {
             self.ranges
                 .get(at)
@@ -134,7 +135,7 @@ impl Keys {
 
     /// Returns the first key.
     #[inline]
-    pub fn first<'a>(self, args: Args<'a>) -> Option<&'a [u8]> {
+    pub(crate) fn first<'a>(self, args: Args<'a>) -> Option<&'a [u8]> {
         if self.is_one {
             return args.get(1);
         }
@@ -149,11 +150,6 @@ const fn at(first: i8, last: i8, step: i8) -> KeyRange {
 }
 
 impl KeyRange {
-    /// Returns the indexes of the keys in this range.
-    pub fn positions(self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
-        Keys::NONE.positions_in(self, args)
-    }
-
     /// Returns the keys as a half-open range of indexes with a step, within the arguments.
     fn resolve(self, args: Args<'_>, counted_step: u8) -> (usize, usize, usize) {
         let (none, count) = ((0, 0, 1), args.len());

@@ -15,7 +15,7 @@ const FIRST_ATTEMPT: &[u8] = b"0e0";
 
 /// What else in a request depends on its keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Layout {
+pub(crate) enum Layout {
     /// Nothing, as in BLPOP.
     Plain,
     /// The number of keys precedes them, as in BLMPOP.
@@ -38,7 +38,7 @@ impl Layout {
 /// A request that blocks on keys, which are numbered from 0. It is tried on each key alone, but is stored only once:
 /// thousands of clients may be blocked.
 #[derive(Clone)]
-pub struct BlockingRequest {
+pub(crate) struct BlockingRequest {
     whole: ArgsBuf,
     keys: Range<u32>,
     layout: Layout,
@@ -46,32 +46,32 @@ pub struct BlockingRequest {
 
 impl BlockingRequest {
     /// Creates a request that waits for the arguments at these indexes, of which there must be at least one.
-    pub fn new(whole: ArgsBuf, keys: Range<usize>, layout: Layout) -> Self {
+    pub(crate) fn new(whole: ArgsBuf, keys: Range<usize>, layout: Layout) -> Self {
         BlockingRequest { whole, keys: keys.start as u32..keys.end as u32, layout }
     }
 
     /// Returns the request with all its keys.
-    pub fn args(&self) -> Args<'_> {
+    pub(crate) fn args(&self) -> Args<'_> {
         self.whole.args()
     }
 
     /// Returns the numbers of its keys.
-    pub fn numbers(&self) -> Range<usize> {
+    pub(crate) fn numbers(&self) -> Range<usize> {
         0..self.keys.len()
     }
 
     /// Returns the key with this number.
-    pub fn key(&self, number: usize) -> &[u8] {
+    pub(crate) fn key(&self, number: usize) -> &[u8] {
         self.args().at(self.keys.start as usize + number)
     }
 
     /// Returns the id after which a stream is read. Only for [`Layout::Streams`].
-    pub fn id(&self, number: usize) -> &[u8] {
+    pub(crate) fn id(&self, number: usize) -> &[u8] {
         self.args().at(self.keys.end as usize + number)
     }
 
     /// Returns an equivalent request for one key.
-    pub fn for_key(&self, number: usize) -> Cow<'_, ArgsBuf> {
+    pub(crate) fn for_key(&self, number: usize) -> Cow<'_, ArgsBuf> {
         if self.keys.len() == 1 && self.layout != Layout::Streams {
             return Cow::Borrowed(&self.whole);
         }
@@ -79,7 +79,7 @@ impl BlockingRequest {
     }
 
     /// Returns a request for one key that is marked as the first attempt of a client. Not for [`Layout::Streams`].
-    pub fn first_attempt(&self, number: usize) -> ArgsBuf {
+    pub(crate) fn first_attempt(&self, number: usize) -> ArgsBuf {
         self.mark(self.for_key(number).args())
     }
 
@@ -94,18 +94,13 @@ impl BlockingRequest {
         ArgsBuf::build(&words)
     }
 
-    /// Returns whether it was made by [`BlockingRequest::first_attempt`].
-    pub fn is_first_attempt(&self) -> bool {
-        self.keys.len() == 1 && self.is_marked()
-    }
-
     /// Returns whether it is a first attempt, with any number of keys.
     pub(crate) fn is_marked(&self) -> bool {
         self.args().at(self.layout.timeout_at(self.args())) == FIRST_ATTEMPT
     }
 
     /// Returns an equivalent request for some of the keys. One for streams has no BLOCK.
-    pub fn for_keys(&self, numbers: &[usize]) -> ArgsBuf {
+    pub(crate) fn for_keys(&self, numbers: &[usize]) -> ArgsBuf {
         let (args, count) = (self.args(), numbers.len().to_string());
         let mut words: Vec<&[u8]> = args.from(0).take(self.keys.start as usize).collect();
         match self.layout {
@@ -122,7 +117,7 @@ impl BlockingRequest {
     }
 
     /// Returns the same request with other ids for the streams with these numbers. Only for [`Layout::Streams`].
-    pub fn with_ids(&self, ids: &[(usize, Vec<u8>)]) -> Self {
+    pub(crate) fn with_ids(&self, ids: &[(usize, Vec<u8>)]) -> Self {
         let mut words: Vec<&[u8]> = self.args().from(0).collect();
         for (number, id) in ids {
             words[self.keys.end as usize + number] = id;

@@ -158,7 +158,7 @@ fn find<'a>(all: &'a ByName, name: &[u8]) -> Option<&'a Subscribers> {
 }
 
 /// The subscriptions of all clients of a server.
-pub struct Channels {
+pub(crate) struct Channels {
     table: Mutex<Table>,
     /// Whether nodes publish the messages.
     has_nodes: bool,
@@ -266,7 +266,7 @@ struct Receivers<'a> {
 
 impl Channels {
     /// Creates the subscriptions of a server. `has_nodes` says whether nodes publish the messages.
-    pub fn new(has_nodes: bool) -> Self {
+    pub(crate) fn new(has_nodes: bool) -> Self {
         Channels {
             table: Mutex::default(),
             has_nodes,
@@ -294,7 +294,7 @@ impl Channels {
     }
 
     /// Adds a subscription, which the client must not have yet, unless it is about to end.
-    pub fn add(&self, topic: Topic, name: &[u8], client: &Arc<Client>) {
+    pub(crate) fn add(&self, topic: Topic, name: &[u8], client: &Arc<Client>) {
         let mut table = self.table.lock();
         let subscriber = Subscriber {
             client: client.clone(),
@@ -333,7 +333,7 @@ impl Channels {
     }
 
     /// Removes a subscription at once.
-    pub fn remove(&self, topic: Topic, name: &[u8], client: u64) {
+    pub(crate) fn remove(&self, topic: Topic, name: &[u8], client: u64) {
         let mut all = self.of(topic);
         let Some(subscribers) = all.get_mut(name) else { return };
         subscribers.get(client).inspect(|subscriber| subscriber.note_change(topic, name));
@@ -345,7 +345,7 @@ impl Channels {
     }
 
     /// Sets the number of clients for which a coordinator has subscribed.
-    pub fn set_audience(&self, topic: Topic, name: &[u8], client: u64, audience: u64) {
+    pub(crate) fn set_audience(&self, topic: Topic, name: &[u8], client: u64, audience: u64) {
         let mut all = self.of(topic);
         if let Some(subscriber) = all.get_mut(name).and_then(|all| all.find(client)) {
             subscriber.audience = audience;
@@ -354,7 +354,7 @@ impl Channels {
     }
 
     /// Publishes a message to the subscribers of a channel and of matching patterns. Returns their number.
-    pub fn publish(
+    pub(crate) fn publish(
         &self,
         message: &Publication<'_>,
         matches: impl Fn(&[u8], &[u8]) -> bool,
@@ -390,13 +390,13 @@ impl Channels {
     }
 
     /// Publishes a message to the subscribers of a shard channel. Returns their number.
-    pub fn publish_to_shard(&self, message: &Publication<'_>) -> u64 {
+    pub(crate) fn publish_to_shard(&self, message: &Publication<'_>) -> u64 {
         self.table.lock().publish(Topic::Shard, message)
     }
 
     /// Publishes several messages to one channel, of [`Topic::Channel`] or [`Topic::Shard`]. Each body is the channel and
     /// the text, as bulk strings. Returns the number of receivers of each message.
-    pub fn publish_all(
+    pub(crate) fn publish_all(
         &self,
         (topic, channel): (Topic, &[u8]),
         bodies: &[&[u8]],
@@ -426,7 +426,7 @@ impl Channels {
 
     /// Passes on a node's message to the subscribers of exactly this name. `body` is what follows [`Topic::head`].
     /// Returns their number.
-    pub fn forward(&self, topic: Topic, name: &[u8], body: &[u8]) -> u64 {
+    pub(crate) fn forward(&self, topic: Topic, name: &[u8], body: &[u8]) -> u64 {
         find(&self.of(topic), name).map_or(0, |subscribers| subscribers.send(topic, body))
     }
 
@@ -465,18 +465,18 @@ impl Channels {
     }
 
     /// Returns the number of subscribers.
-    pub fn count(&self, topic: Topic, name: &[u8]) -> u64 {
+    pub(crate) fn count(&self, topic: Topic, name: &[u8]) -> u64 {
         let all = self.of(topic);
         all.get(name).map_or(0, |subscribers| subscribers.iter().map(|one| one.audience).sum())
     }
 
     /// Returns the number of channels or patterns with subscribers.
-    pub fn len(&self, topic: Topic) -> usize {
+    pub(crate) fn len(&self, topic: Topic) -> usize {
         self.of(topic).len()
     }
 
     /// Returns the names with subscribers.
-    pub fn names(&self, topic: Topic) -> Vec<Vec<u8>> {
+    pub(crate) fn names(&self, topic: Topic) -> Vec<Vec<u8>> {
         let all = self.of(topic);
         let heard = all.iter().filter(|(_, clients)| clients.iter().any(|one| one.audience > 0));
         heard.map(|(name, _)| name.clone()).collect()
@@ -541,7 +541,7 @@ impl Channels {
 
 /// The subscriptions of a connection.
 #[derive(Default)]
-pub struct Subscriptions {
+pub(crate) struct Subscriptions {
     names: [BTreeSet<Vec<u8>>; 3],
     /// Memory of the names, in bytes.
     bytes: usize,
@@ -549,7 +549,7 @@ pub struct Subscriptions {
 
 impl Subscriptions {
     /// Returns the names of one kind.
-    pub fn names(&self, topic: Topic) -> &BTreeSet<Vec<u8>> {
+    pub(crate) fn names(&self, topic: Topic) -> &BTreeSet<Vec<u8>> {
         &self.names[topic as usize]
     }
 
@@ -559,27 +559,27 @@ impl Subscriptions {
     }
 
     /// Adds a subscription. Returns false if it already exists.
-    pub fn add(&mut self, topic: Topic, name: &[u8]) -> bool {
+    pub(crate) fn add(&mut self, topic: Topic, name: &[u8]) -> bool {
         let is_new = self.names[topic as usize].insert(name.to_vec());
         self.bytes += if is_new { name.len() + NAME_MEMORY } else { 0 };
         is_new
     }
 
     /// Removes a subscription. Returns whether it existed.
-    pub fn remove(&mut self, topic: Topic, name: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, topic: Topic, name: &[u8]) -> bool {
         let was_there = self.names[topic as usize].remove(name);
         self.bytes -= if was_there { name.len() + NAME_MEMORY } else { 0 };
         was_there
     }
 
     /// Returns the count in replies: of channels and patterns together, or of shard channels.
-    pub fn count(&self, topic: Topic) -> usize {
+    pub(crate) fn count(&self, topic: Topic) -> usize {
         let len = |topic: Topic| self.names(topic).len();
         if topic == Topic::Shard { len(topic) } else { len(Topic::Channel) + len(Topic::Pattern) }
     }
 
     /// Returns whether there are no subscriptions.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.names.iter().all(BTreeSet::is_empty)
     }
 }

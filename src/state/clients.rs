@@ -24,10 +24,10 @@ pub(crate) const TOO_MANY_CLIENTS: Error = Error::new("ERR max number of clients
 
 /// The connections of a server.
 #[derive(Default)]
-pub struct Clients {
+pub(crate) struct Clients {
     last_id: Arc<AtomicU64>,
     /// The memory that the server uses for them.
-    pub memory: Arc<ClientMemory>,
+    pub(crate) memory: Arc<ClientMemory>,
     map: Mutex<BTreeMap<u64, Arc<Client>>>,
     /// The slot tables of connected coordinators.
     claims: Claims,
@@ -42,7 +42,7 @@ impl Clients {
     }
 
     /// Registers a connection.
-    pub fn register(&self, addr: String, laddr: String, now: u64) -> Arc<Client> {
+    pub(crate) fn register(&self, addr: String, laddr: String, now: u64) -> Arc<Client> {
         let id = self.last_id.fetch_add(1, Relaxed) + 1;
         let client = Arc::new(Client::new(id, addr, laddr, now, Share::new(&self.memory)));
         self.map().insert(id, client.clone());
@@ -50,7 +50,7 @@ impl Clients {
     }
 
     /// Removes a connection.
-    pub fn remove(&self, client: &Client) {
+    pub(crate) fn remove(&self, client: &Client) {
         self.map().remove(&client.id);
         client.leave();
         client.share.release();
@@ -59,23 +59,18 @@ impl Clients {
     }
 
     /// Returns the number of connections.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.map().len()
     }
 
-    /// Returns whether there are no connections.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Returns all connections, oldest first.
-    pub fn all(&self) -> Vec<Arc<Client>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Client>> {
         self.map().values().cloned().collect()
     }
 
     /// Returns the connections that commands may see: not those that were killed, but which their workers have not
     /// closed yet.
-    pub fn alive(&self) -> Vec<Arc<Client>> {
+    pub(crate) fn alive(&self) -> Vec<Arc<Client>> {
         self.map().values().filter(|client| !client.is_killed()).cloned().collect()
     }
 
@@ -85,7 +80,7 @@ impl Clients {
     }
 
     /// Returns the connection with this id.
-    pub fn find(&self, id: u64) -> Option<Arc<Client>> {
+    pub(crate) fn find(&self, id: u64) -> Option<Arc<Client>> {
         self.map().get(&id).cloned()
     }
 
@@ -95,7 +90,7 @@ impl Clients {
     }
 
     /// Wakes every connection, so that it notices the shutdown.
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         self.all().iter().for_each(|client| client.wake());
     }
 
@@ -103,7 +98,12 @@ impl Clients {
     ///
     /// # Errors
     /// If another connected coordinator uses a different table: the same key would be stored on two nodes.
-    pub fn claim_table(&self, client: &Client, hash: String, name: String) -> Result<(), Error> {
+    pub(crate) fn claim_table(
+        &self,
+        client: &Client,
+        hash: String,
+        name: String,
+    ) -> Result<(), Error> {
         self.claims.claim(client.id, hash, name)
     }
 

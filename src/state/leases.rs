@@ -88,7 +88,7 @@ pub(crate) const PARKED: &[u8] = b">1\r\n+parked\r\n";
 pub(crate) const RESUMED: &[u8] = b">2\r\n+resumed\r\n:";
 
 /// Guards the execution of batches of a link.
-pub struct LeaseGate {
+pub(crate) struct LeaseGate {
     state: AtomicU8,
     lease: Arc<LinkLease>,
     term: u64,
@@ -206,7 +206,7 @@ impl Coordinator {
 
 /// The coordinators that use a node.
 #[derive(Default)]
-pub struct Coordinators(Mutex<HashMap<String, Coordinator>>);
+pub(crate) struct Coordinators(Mutex<HashMap<String, Coordinator>>);
 
 impl Coordinators {
     /// Extends the lease of a coordinator. It has received the clock reading `heard` from this node (0: none yet), and

@@ -3,6 +3,6 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Adds to a counter that only this thread writes, which avoids a locked instruction.
-pub fn add(counter: &AtomicU64, n: u64) {
+pub(crate) fn add(counter: &AtomicU64, n: u64) {
     counter.store(counter.load(Relaxed).wrapping_add(n), Relaxed);
 }

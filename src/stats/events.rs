@@ -12,7 +12,7 @@ const GRAPH_ROWS: usize = 4;
 
 /// A kind of event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// A command that may take long.
     Command,
     /// A command that should be fast.
@@ -28,7 +28,7 @@ impl Event {
         [Event::Command, Event::FastCommand, Event::EvictionCycle, Event::ExpireCycle];
 
     /// Returns the name of the event in Redis.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Event::Command => "command",
             Event::FastCommand => "fast-command",
@@ -40,20 +40,20 @@ impl Event {
 
 /// The longest event of a second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Sample {
+pub(crate) struct Sample {
     /// The second, since 1970.
-    pub unix_s: u64,
+    pub(crate) unix_s: u64,
     /// Its duration in milliseconds.
-    pub ms: u64,
+    pub(crate) ms: u64,
 }
 
 /// The latest samples of an event.
 #[derive(Clone, Default)]
-pub struct Series {
+pub(crate) struct Series {
     /// The oldest first.
-    pub samples: VecDeque<Sample>,
+    pub(crate) samples: VecDeque<Sample>,
     /// The longest one ever, in milliseconds.
-    pub max_ms: u64,
+    pub(crate) max_ms: u64,
 }
 
 impl Series {
@@ -69,7 +69,7 @@ impl Series {
     }
 
     /// Returns a graph of the durations, labelled with their ages.
-    pub fn graph(&self, event: &str, now_s: u64) -> String {
+    pub(crate) fn graph(&self, event: &str, now_s: u64) -> String {
         let durations = || self.samples.iter().map(|sample| sample.ms);
         let (high, low) = (durations().max().unwrap_or(0), durations().min().unwrap_or(0));
         let (max, rule) = (self.max_ms, "-".repeat(GRAPH_COLUMNS));
@@ -92,16 +92,16 @@ fn age(now_s: u64, unix_s: u64) -> String {
 
 /// The events of a server.
 #[derive(Default)]
-pub struct Events(Mutex<[Series; Event::ALL.len()]>);
+pub(crate) struct Events(Mutex<[Series; Event::ALL.len()]>);
 
 impl Events {
     /// Records the duration of an event.
-    pub fn note(&self, event: Event, sample: Sample) {
+    pub(crate) fn note(&self, event: Event, sample: Sample) {
         self.series()[event as usize].note(sample);
     }
 
     /// Returns the events that have samples, the one with the newest sample first.
-    pub fn latest(&self) -> Vec<(Event, Series)> {
+    pub(crate) fn latest(&self) -> Vec<(Event, Series)> {
         let all = Event::ALL.into_iter().zip(self.series().clone());
         let mut latest: Vec<_> = all.filter(|(_, series)| !series.samples.is_empty()).collect();
         let newest = |series: &Series| series.samples.back().map(|sample| sample.unix_s);
@@ -110,13 +110,13 @@ impl Events {
     }
 
     /// Returns an event by its name.
-    pub fn find(&self, name: &[u8]) -> Option<Series> {
+    pub(crate) fn find(&self, name: &[u8]) -> Option<Series> {
         let mut latest = self.latest().into_iter();
         latest.find(|(event, _)| event.name().as_bytes() == name).map(|(_, series)| series)
     }
 
     /// Resets the events for which `forget` returns true. Returns how many had samples.
-    pub fn reset(&self, forget: impl Fn(Event) -> bool) -> usize {
+    pub(crate) fn reset(&self, forget: impl Fn(Event) -> bool) -> usize {
         let mut all = self.series();
         let gone = Event::ALL
             .into_iter()

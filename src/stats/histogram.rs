@@ -11,24 +11,24 @@ const STEPS: u64 = 16;
 const BUCKETS: usize = (STEPS * 35) as usize;
 
 /// Counts of durations in nanoseconds.
-pub struct Histogram {
+pub(crate) struct Histogram {
     counts: [AtomicU64; BUCKETS],
     sum: AtomicU64,
 }
 
 impl Histogram {
     /// Returns an empty histogram.
-    pub const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Histogram { counts: [const { AtomicU64::new(0) }; BUCKETS], sum: AtomicU64::new(0) }
     }
 
     /// Counts a duration; must always be called by the same thread.
-    pub fn record(&self, ns: u64) {
+    pub(crate) fn record(&self, ns: u64) {
         self.record_alike(1, ns);
     }
 
     /// Counts `count` (at least one) similar durations with a sum of `ns`; must always be called by the same thread.
-    pub fn record_alike(&self, count: u64, ns: u64) {
+    pub(crate) fn record_alike(&self, count: u64, ns: u64) {
         // Avoid the division, which would be the slowest part of this.
         let mean = if count == 1 { ns } else { ns / count };
         add(&self.counts[bucket(mean)], count);
@@ -36,12 +36,12 @@ impl Histogram {
     }
 
     /// Returns the sum of all durations, in nanoseconds.
-    pub fn sum(&self) -> u64 {
+    pub(crate) fn sum(&self) -> u64 {
         self.sum.load(Relaxed)
     }
 
     /// Resets all counts.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.counts.iter().for_each(|count| count.store(0, Relaxed));
         self.sum.store(0, Relaxed);
     }
@@ -75,7 +75,7 @@ fn upper(bucket: usize) -> u64 {
 /// A sum of histograms. Serialized as pairs of bucket number and count, without empty buckets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Vec<(usize, u64)>", into = "Vec<(usize, u64)>")]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     /// The count of each bucket; empty if there are none.
     counts: Vec<u64>,
     total: u64,
@@ -99,7 +99,7 @@ impl From<Snapshot> for Vec<(usize, u64)> {
 
 impl Snapshot {
     /// Returns the sum of histograms. It is exact, because all have the same buckets.
-    pub fn of<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Self {
+    pub(crate) fn of<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Self {
         let mut counts = vec![0; BUCKETS];
         for histogram in histograms {
             for (sum, count) in counts.iter_mut().zip(&histogram.counts) {
@@ -111,19 +111,19 @@ impl Snapshot {
     }
 
     /// Counts a duration.
-    pub fn record(&mut self, ns: u64) {
+    pub(crate) fn record(&mut self, ns: u64) {
         self.add_to(bucket(ns), 1);
     }
 
     /// Adds another snapshot. The result is exact, because both have the same buckets.
-    pub fn add(&mut self, other: &Snapshot) {
+    pub(crate) fn add(&mut self, other: &Snapshot) {
         for (bucket, count) in other.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
             self.add_to(bucket, *count);
         }
     }
 
     /// Returns the difference to an earlier snapshot, or all counts if they were reset in between.
-    pub fn since(&self, earlier: &Snapshot) -> Snapshot {
+    pub(crate) fn since(&self, earlier: &Snapshot) -> Snapshot {
         let mut since = self.clone();
         for (count, before) in since.counts.iter_mut().zip(&earlier.counts) {
             let Some(more) = count.checked_sub(*before) else { return self.clone() };
@@ -143,18 +143,18 @@ impl Snapshot {
     }
 
     /// Returns the non-empty buckets: the upper bound in nanoseconds, and the count.
-    pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         let counts = self.counts.iter().enumerate().filter(|(_, count)| **count > 0);
         counts.map(|(bucket, count)| (upper(bucket), *count))
     }
 
     /// Returns the number of durations.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.total
     }
 
     /// Returns the given percentile in microseconds; 0 without data.
-    pub fn percentile_us(&self, percent: f64) -> f64 {
+    pub(crate) fn percentile_us(&self, percent: f64) -> f64 {
         let rank = ((percent / 100.0 * self.total as f64).ceil() as u64).max(1);
         let mut seen = 0u64;
         for (bucket, count) in self.counts.iter().enumerate() {
@@ -168,7 +168,7 @@ impl Snapshot {
 
     /// Cumulative counts by doubling, without empty ones, as reported by Redis: it labels a doubling, in microseconds,
     /// with the upper bound of the first of its own buckets.
-    pub fn by_doubling_us(&self) -> Vec<(u64, u64)> {
+    pub(crate) fn by_doubling_us(&self) -> Vec<(u64, u64)> {
         let (mut found, mut seen, mut begin) = (Vec::new(), 0, 0);
         for doubling in 0.. {
             if seen == self.total {

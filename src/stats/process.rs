@@ -7,39 +7,39 @@ use std::sync::LazyLock;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Returns a random id of the process. Its number is not unique on a host: in most containers it is 1.
-pub fn random_id() -> &'static str {
+pub(crate) fn random_id() -> &'static str {
     static ID: LazyLock<String> = LazyLock::new(|| format!("{:016x}", fastrand::u64(..)));
     &ID
 }
 
 /// Returns the resident memory in bytes.
-pub fn resident_bytes() -> u64 {
+pub(crate) fn resident_bytes() -> u64 {
     let statm = fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages: u64 = statm.split(' ').nth(1).and_then(|field| field.parse().ok()).unwrap_or(0);
     pages * rustix::param::page_size() as u64
 }
 
 /// Returns the CPU time used, in seconds: user, system.
-pub fn cpu_seconds() -> (f64, f64) {
+pub(crate) fn cpu_seconds() -> (f64, f64) {
     let [user, system, ..] = times();
     (user, system)
 }
 
 /// Returns the CPU time of the main thread, which waits for signals.
-pub fn main_thread_cpu_seconds() -> (f64, f64) {
+pub(crate) fn main_thread_cpu_seconds() -> (f64, f64) {
     let [user, system, ..] = times_of(&format!("/proc/self/task/{}/stat", std::process::id()));
     (user, system)
 }
 
 /// Returns the path of the program; empty if unknown.
-pub fn executable() -> String {
+pub(crate) fn executable() -> String {
     let path = std::env::current_exe().unwrap_or_default();
     // It must fit on one line of INFO.
     path.to_string_lossy().replace(['\r', '\n'], "?")
 }
 
 /// Returns when the process started, in seconds since 1970.
-pub fn started_s() -> f64 {
+pub(crate) fn started_s() -> f64 {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     let mut lines = stat.lines();
     let booted = lines.find_map(|line| line.strip_prefix("btime ")?.parse::<f64>().ok());
@@ -48,13 +48,13 @@ pub fn started_s() -> f64 {
 }
 
 /// Returns the number of open file descriptors.
-pub fn open_descriptors() -> u64 {
+pub(crate) fn open_descriptors() -> u64 {
     // One of them is for reading this directory.
     fs::read_dir("/proc/self/fd").map_or(0, |found| found.count().saturating_sub(1) as u64)
 }
 
 /// Returns the maximum number of open file descriptors.
-pub fn descriptor_limit() -> u64 {
+pub(crate) fn descriptor_limit() -> u64 {
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
@@ -75,12 +75,12 @@ fn times_of(path: &str) -> [f64; 3] {
 }
 
 /// Returns the total memory of the machine, in bytes.
-pub fn total_memory() -> u64 {
+pub(crate) fn total_memory() -> u64 {
     meminfo("MemTotal:")
 }
 
 /// Returns the default memory limit of a node in bytes, with an explanation.
-pub fn default_maxmemory() -> (u64, String) {
+pub(crate) fn default_maxmemory() -> (u64, String) {
     if let Some(limit) = cgroup_limit() {
         return (
             limit / 10 * 6,
@@ -92,7 +92,7 @@ pub fn default_maxmemory() -> (u64, String) {
 }
 
 /// Returns the default limit for the buffers of all clients, in bytes.
-pub fn default_clients_memory() -> u64 {
+pub(crate) fn default_clients_memory() -> u64 {
     cgroup_limit().unwrap_or_else(|| meminfo("MemAvailable:")) / 5
 }
 
@@ -115,7 +115,7 @@ fn meminfo(field: &str) -> u64 {
 }
 
 /// Returns statistics of the allocator in bytes: allocated, in active pages, and resident.
-pub fn allocator() -> (u64, u64, u64) {
+pub(crate) fn allocator() -> (u64, u64, u64) {
     use tikv_jemalloc_ctl::{epoch, stats};
     // Advancing the epoch refreshes the statistics.
     if epoch::advance().is_err() {
@@ -126,7 +126,7 @@ pub fn allocator() -> (u64, u64, u64) {
 }
 
 /// Returns the full statistics of the allocator.
-pub fn allocator_report() -> String {
+pub(crate) fn allocator_report() -> String {
     use tikv_jemalloc_ctl::stats_print::{Options, stats_print};
     let mut report = Vec::new();
     match stats_print(&mut report, Options::default()) {

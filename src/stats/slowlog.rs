@@ -14,24 +14,24 @@ const REDACTED: &[u8] = b"(redacted)";
 
 /// A slow command.
 #[derive(Clone)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// Sequence number since the start, from 0.
-    pub id: u64,
+    pub(crate) id: u64,
     /// When it ended, in microseconds since 1970.
-    pub unix_us: u64,
+    pub(crate) unix_us: u64,
     /// Its duration in microseconds.
-    pub us: u64,
+    pub(crate) us: u64,
     /// The command and its arguments, shortened.
-    pub args: Vec<Vec<u8>>,
+    pub(crate) args: Vec<Vec<u8>>,
     /// The client's address.
-    pub addr: String,
+    pub(crate) addr: String,
     /// The client's name.
-    pub name: String,
+    pub(crate) name: String,
 }
 
 /// The slow log of a server.
 #[derive(Default)]
-pub struct SlowLog(Mutex<Log>);
+pub(crate) struct SlowLog(Mutex<Log>);
 
 #[derive(Default)]
 struct Log {
@@ -42,7 +42,7 @@ struct Log {
 
 impl SlowLog {
     /// Adds a command of a client with this address and name, and keeps the newest `most` entries.
-    pub fn note(
+    pub(crate) fn note(
         &self,
         most: usize,
         (us, unix_us): (u64, u64),
@@ -62,22 +62,17 @@ impl SlowLog {
     }
 
     /// Returns at most `most` entries, the newest first.
-    pub fn latest(&self, most: usize) -> Vec<Entry> {
+    pub(crate) fn latest(&self, most: usize) -> Vec<Entry> {
         self.log().entries.iter().take(most).cloned().collect()
     }
 
     /// Returns the number of entries.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.log().entries.len()
     }
 
-    /// Returns whether there are no entries.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Removes all entries.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.log().entries.clear();
     }
 
@@ -166,9 +161,9 @@ mod tests {
         let ids: Vec<u64> = log.latest(2).iter().map(|entry| entry.id).collect();
         assert_eq!((log.len(), ids), (3, vec![4, 3]));
         log.reset();
-        assert!(log.is_empty());
+        assert_eq!(log.len(), 0);
         let exec = ArgsBuf::build(&[b"EXEC"]);
         log.note(3, (9, 7), lookup(exec.args()).unwrap().row, exec.args(), client());
-        assert!(log.is_empty());
+        assert_eq!(log.len(), 0);
     }
 }

@@ -11,15 +11,15 @@ const TRIES: usize = 5;
 
 /// Nanoseconds of the monotonic clock. Cheaper to read and subtract than `Instant`; a request needs two readings.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Timestamp(u64);
+pub(crate) struct Timestamp(u64);
 
 impl Timestamp {
     /// When the machine started: earlier than any other timestamp.
-    pub const START: Timestamp = Timestamp(0);
+    pub(crate) const START: Timestamp = Timestamp(0);
 
     /// Returns the current time.
     #[inline]
-    pub fn now() -> Self {
+    pub(crate) fn now() -> Self {
         let time = clock_gettime(ClockId::Monotonic);
         // Since the start of the machine, so both are positive.
         Timestamp(
@@ -29,12 +29,12 @@ impl Timestamp {
 
     /// Returns the nanoseconds since another timestamp; 0 if that is not earlier.
     #[inline]
-    pub fn ns_since(self, earlier: Timestamp) -> u64 {
+    pub(crate) fn ns_since(self, earlier: Timestamp) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 
     /// Returns the time since this timestamp.
-    pub fn elapsed(self) -> Duration {
+    pub(crate) fn elapsed(self) -> Duration {
         Duration::from_nanos(Timestamp::now().ns_since(self))
     }
 }
@@ -42,11 +42,11 @@ impl Timestamp {
 /// Converts a [`Timestamp`] to the time of deadlines, without reading another clock. That is the wall-clock time,
 /// without the steps of the system's clock since the process has started.
 #[derive(Debug, Default)]
-pub struct WallClock(AtomicU64);
+pub(crate) struct WallClock(AtomicU64);
 
 impl WallClock {
     /// Returns a synchronized clock.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let clock = WallClock::default();
         clock.set();
         clock
@@ -54,7 +54,7 @@ impl WallClock {
 
     /// Synchronizes with the clock of deadlines, which also counts while the machine sleeps. To be called regularly,
     /// since steps of the system's clock are only noticed then.
-    pub fn set(&self) {
+    pub(crate) fn set(&self) {
         notice_steps();
         let read = || {
             let before = Timestamp::now();
@@ -74,7 +74,7 @@ impl WallClock {
 
     /// Returns the wall-clock time of a timestamp, in milliseconds since 1970.
     #[inline]
-    pub fn ms(&self, timestamp: Timestamp) -> u64 {
+    pub(crate) fn ms(&self, timestamp: Timestamp) -> u64 {
         self.0.load(Relaxed).wrapping_add(timestamp.0) / 1_000_000
     }
 }

@@ -3,14 +3,14 @@
 use super::cold_value::{ColdRef, Opened};
 use super::compression::codec::CompressedRef;
 use super::error::Error;
-use super::value::{Form, Str, Value, ValueRef, ValueType};
+use super::value::{Form, Str, ValueRef, ValueType};
 use crate::collections::Kind;
 use crate::disk::Patience;
 use bytes::Bytes;
 
 /// How a command accesses a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Access {
+pub(crate) enum Access {
     /// Reads the value: counts as hit or miss, and as use.
     Read,
     /// Asks about the key without using it (TTL, TYPE): counts as hit or miss only.
@@ -32,36 +32,6 @@ pub enum Expiry {
     Never,
     /// It expires at this time, in milliseconds since 1970.
     At(u64),
-}
-
-/// The value and metadata of a key, for code that knows only strings and collections.
-pub struct View<'a> {
-    /// Its value.
-    pub value: Value<'a>,
-    /// When it expires, in milliseconds since 1970.
-    pub expires_at: Option<u64>,
-    /// Seconds since it was last used.
-    pub idle_s: u64,
-    /// How often it was used, as the policy counts it, if it does.
-    pub frequency: Option<u8>,
-    /// Bytes it takes without compression, bookkeeping included.
-    pub charged: usize,
-    /// Bytes allocated beyond the length of the value.
-    pub(super) slack: usize,
-    /// The form of its value.
-    pub form: Form,
-}
-
-impl View<'_> {
-    /// Returns a copy of its string, to be stored under another key. Large strings are shared, unless they have spare
-    /// memory, for which only one key is charged.
-    pub fn copy(&self, string: Str<'_>) -> Bytes {
-        copy_string(string, self.slack)
-    }
-}
-
-fn copy_string(string: Str<'_>, slack: usize) -> Bytes {
-    if slack > 0 { Bytes::copy_from_slice(&string) } else { string.to_bytes() }
 }
 
 /// A value as it is stored.
@@ -112,14 +82,19 @@ impl<'a> LazyValue<'a> {
     }
 }
 
-/// A value of any type with the metadata of its key. [`View`] describes the fields.
+/// A value with the metadata of its key.
 #[derive(Clone, Copy)]
 pub(crate) struct Described<V> {
     pub(crate) value: V,
+    /// When the key expires, in milliseconds since 1970.
     pub(crate) expires_at: Option<u64>,
+    /// Seconds since the key was last used.
     pub(crate) idle_s: u64,
+    /// How often the key was used, if the policy counts that.
     pub(crate) frequency: Option<u8>,
+    /// Bytes that the key takes without compression, bookkeeping included.
     pub(crate) charged: usize,
+    /// Bytes allocated beyond the length of the value.
     pub(super) slack: usize,
     pub(crate) form: Form,
 }
@@ -138,14 +113,10 @@ impl Outline<'_> {
     }
 }
 
-impl<'a> KeyView<'a> {
-    /// See [`View::copy`].
+impl KeyView<'_> {
+    /// Returns a copy of the key's string, to be stored under another key. Large strings are shared, unless they have spare
+    /// memory, for which only one key is charged.
     pub(crate) fn copy(&self, string: Str<'_>) -> Bytes {
-        copy_string(string, self.slack)
-    }
-
-    pub(crate) fn core(self) -> View<'a> {
-        let KeyView { value, expires_at, idle_s, frequency, charged, slack, form } = self;
-        View { value: value.core(), expires_at, idle_s, frequency, charged, slack, form }
+        if self.slack > 0 { Bytes::copy_from_slice(&string) } else { string.to_bytes() }
     }
 }

@@ -67,12 +67,9 @@ pub struct Budget {
     pub(crate) horizon: Horizon,
 }
 
-// Part of the public interface, which private fields must not change.
-impl std::panic::RefUnwindSafe for Budget {}
-
 impl Budget {
     /// Creates a budget of `limit` bytes; 0 means no limit.
-    pub fn new(limit: u64, policy: Policy) -> Self {
+    pub(crate) fn new(limit: u64, policy: Policy) -> Self {
         let budget = Budget {
             used: AtomicUsize::new(0),
             garbage: AtomicUsize::new(0),
@@ -216,7 +213,7 @@ impl Budget {
     }
 
     /// Returns whether usage is high enough for [`Budget::hold_back`] to cause evictions.
-    pub fn is_nearly_full(&self) -> bool {
+    pub(crate) fn is_nearly_full(&self) -> bool {
         let limit = self.limit();
         limit != 0 && self.used() as u64 >= limit - limit / HELD_BACK_PART
     }
@@ -230,7 +227,7 @@ impl Budget {
     /// evictions leave holes themselves at first. Quickly changing sizes cause some for a while, and the limit is for
     /// resident memory. A policy that may find nothing to evict keeps the whole limit. Several nodes in one process
     /// count each other's holes.
-    pub fn hold_back(&self, holes: u64) {
+    pub(crate) fn hold_back(&self, holes: u64) {
         let (limit, policy) = (self.limit(), self.policy());
         let evicts = !policy.is_volatile() && policy != Policy::NoEviction;
         // The cache must keep working beside exempt keys at their ceiling.
@@ -278,7 +275,7 @@ impl Budget {
 
     /// Configures the LFU policies: keys compared for each eviction, and how fast the counters rise and decay
     /// (`maxmemory-samples`, `lfu-log-factor`, `lfu-decay-time`).
-    pub fn configure_lfu(&self, samples: u32, log_factor: u32, decay_minutes: u32) {
+    pub(crate) fn configure_lfu(&self, samples: u32, log_factor: u32, decay_minutes: u32) {
         self.samples.store(samples, Relaxed);
         self.log_factor.store(log_factor, Relaxed);
         self.decay_minutes.store(decay_minutes, Relaxed);
@@ -286,13 +283,13 @@ impl Budget {
 
     /// Sets until when writes are paused (CLIENT PAUSE), in milliseconds since 1970. Reads and ticks then neither remove
     /// expired keys nor evict. Writes that are executed nevertheless do both.
-    pub fn pause_until(&self, until: u64) {
+    pub(crate) fn pause_until(&self, until: u64) {
         self.paused_until.store(until, Relaxed);
     }
 
     /// Returns whether writes are paused.
     #[inline]
-    pub fn is_paused(&self, now: u64) -> bool {
+    pub(crate) fn is_paused(&self, now: u64) -> bool {
         now < self.paused_until.load(Relaxed)
     }
 
@@ -348,27 +345,27 @@ impl Budget {
     }
 
     /// Returns how many of these bytes belong to elements that were removed from collections, and are freed in steps.
-    pub fn garbage(&self) -> usize {
+    pub(crate) fn garbage(&self) -> usize {
         self.garbage.load(Relaxed)
     }
 
     /// Returns whether writes gain room when removed elements are freed: there are more than may exceed the limit.
-    pub fn has_much_garbage(&self) -> bool {
+    pub(crate) fn has_much_garbage(&self) -> bool {
         self.garbage() as u64 > self.limit() / GARBAGE_PART
     }
 
     /// Returns the highest usage so far.
-    pub fn peak(&self) -> usize {
+    pub(crate) fn peak(&self) -> usize {
         self.peak.load(Relaxed).max(self.used())
     }
 
     /// Returns the limit in bytes; 0 means no limit.
-    pub fn limit(&self) -> u64 {
+    pub(crate) fn limit(&self) -> u64 {
         self.limit.load(Relaxed)
     }
 
     /// Returns the current policy.
-    pub fn policy(&self) -> Policy {
+    pub(crate) fn policy(&self) -> Policy {
         Policy::from_index(u64::from(self.policy.load(Relaxed)))
     }
 
@@ -378,7 +375,7 @@ impl Budget {
     }
 
     /// Returns whether a single allocation of `bytes` could ever fit.
-    pub fn could_hold(&self, bytes: usize) -> bool {
+    pub(crate) fn could_hold(&self, bytes: usize) -> bool {
         let limit = self.limit();
         limit == 0 || bytes as u64 <= limit
     }
@@ -391,7 +388,7 @@ impl Budget {
     }
 
     /// Returns the number of bytes that must be freed before `need` more fit.
-    pub fn excess(&self, need: usize) -> u64 {
+    pub(crate) fn excess(&self, need: usize) -> u64 {
         let excess = self.excess_over(self.limit_in_force(), need);
         if excess > 0 && self.keeps_all() { 0 } else { excess }
     }

@@ -2,7 +2,7 @@
 
 /// The effect of a change to a collection, or to a string in place.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Nothing was written.
     None,
     /// The state of a stream has changed, but not its entries: its groups, or its last id (XSETID). As in Redis, this
@@ -14,12 +14,12 @@ pub enum Effect {
 
 impl Effect {
     /// Returns the effect of a change that may have left the value as it was.
-    pub fn of(is_changed: bool) -> Self {
+    pub(crate) fn of(is_changed: bool) -> Self {
         if is_changed { Effect::Value } else { Effect::None }
     }
 
     /// Returns the effect of a change that may have left the state of a stream as it was.
-    pub fn of_state(is_changed: bool) -> Self {
+    pub(crate) fn of_state(is_changed: bool) -> Self {
         if is_changed { Effect::State } else { Effect::None }
     }
 }

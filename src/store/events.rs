@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU8, AtomicU32, AtomicUsize, Ordering::Relaxed};
 
 /// Classes of events, and the kinds of channels to which they are published.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Classes(u32);
+pub(crate) struct Classes(u32);
 
 impl Classes {
     /// Events are published to a channel for each key: `__keyspace@0__:key`.
@@ -19,29 +19,29 @@ impl Classes {
     /// Events are published to a channel for each event: `__keyevent@0__:event`.
     pub(super) const BY_EVENT: Classes = Classes(1 << 1);
     /// Commands on keys of any type: DEL, EXPIRE, RENAME.
-    pub const GENERIC: Classes = Classes(1 << 2);
+    pub(crate) const GENERIC: Classes = Classes(1 << 2);
     /// Commands on strings.
-    pub const STRING: Classes = Classes(1 << 3);
+    pub(crate) const STRING: Classes = Classes(1 << 3);
     /// Commands on lists.
-    pub const LIST: Classes = Classes(1 << 4);
+    pub(crate) const LIST: Classes = Classes(1 << 4);
     /// Commands on sets.
-    pub const SET: Classes = Classes(1 << 5);
+    pub(crate) const SET: Classes = Classes(1 << 5);
     /// Commands on hashes.
-    pub const HASH: Classes = Classes(1 << 6);
+    pub(crate) const HASH: Classes = Classes(1 << 6);
     /// Commands on sorted sets.
-    pub const ZSET: Classes = Classes(1 << 7);
+    pub(crate) const ZSET: Classes = Classes(1 << 7);
     /// A key has expired.
-    pub const EXPIRED: Classes = Classes(1 << 8);
+    pub(crate) const EXPIRED: Classes = Classes(1 << 8);
     /// A key was evicted.
-    pub const EVICTED: Classes = Classes(1 << 9);
+    pub(crate) const EVICTED: Classes = Classes(1 << 9);
     /// Commands on streams.
-    pub const STREAM: Classes = Classes(1 << 10);
+    pub(crate) const STREAM: Classes = Classes(1 << 10);
     /// Events of the registered types, which Redis has as modules.
     pub(crate) const MODULE: Classes = Classes(1 << 11);
     /// A key was read that does not exist.
-    pub const MISS: Classes = Classes(1 << 12);
+    pub(crate) const MISS: Classes = Classes(1 << 12);
     /// A key was created.
-    pub const NEW: Classes = Classes(1 << 13);
+    pub(crate) const NEW: Classes = Classes(1 << 13);
     /// The whole value of a key was replaced, and by one of another type.
     pub(crate) const OVERWRITTEN: Classes = Classes(1 << 14);
     pub(crate) const TYPE_CHANGED: Classes = Classes(1 << 15);
@@ -83,7 +83,7 @@ impl Classes {
     ];
 
     /// Parses classes from their letters. Returns `None` if a letter is unknown.
-    pub fn parse(letters: &str) -> Option<Self> {
+    pub(crate) fn parse(letters: &str) -> Option<Self> {
         letters.chars().try_fold(Classes::default(), |all, letter| {
             if letter == 'A' {
                 return Some(all | Classes::ALL);
@@ -94,12 +94,12 @@ impl Classes {
     }
 
     /// Converts a number from [`Classes::bits`] back to classes.
-    pub fn from_bits(bits: u64) -> Self {
+    pub(crate) fn from_bits(bits: u64) -> Self {
         Classes(bits as u32)
     }
 
     /// Returns the classes as a number.
-    pub fn bits(self) -> u64 {
+    pub(crate) fn bits(self) -> u64 {
         self.0.into()
     }
 
@@ -134,7 +134,7 @@ impl fmt::Display for Classes {
 }
 
 /// Receives notifications about keys. Those about one key arrive in order, because its shard is locked meanwhile.
-pub trait Listener: Send + Sync {
+pub(crate) trait Listener: Send + Sync {
     /// Publishes a message to a channel.
     fn publish(&self, channel: &[u8], message: &[u8]);
 
@@ -176,7 +176,7 @@ pub(crate) enum Interest {
 
 /// The enabled events, and the listener that receives them.
 #[derive(Default)]
-pub struct Events {
+pub(crate) struct Events {
     wanted: AtomicU32,
     /// The current [`Interest`]s, as a bit set.
     interests: AtomicU8,
@@ -193,7 +193,7 @@ pub struct Events {
 
 impl Events {
     /// Sets the listener. Only the first call has an effect.
-    pub fn set_listener(&self, listener: impl Listener + 'static) {
+    pub(crate) fn set_listener(&self, listener: impl Listener + 'static) {
         self.listener.get_or_init(|| Box::new(listener));
     }
 
@@ -239,7 +239,7 @@ impl Events {
     }
 
     /// Returns the number of tracked keys, and the number of their readers.
-    pub fn tracked(&self) -> [usize; 2] {
+    pub(crate) fn tracked(&self) -> [usize; 2] {
         [0, 1].map(|at| self.tracked[at].load(Relaxed))
     }
 

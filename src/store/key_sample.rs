@@ -11,27 +11,20 @@ const KEYS_PER_SHARD: usize = 512;
 const PREFIXES_MAX: usize = 1024;
 
 /// What a sample has found.
-#[derive(Default, Debug)]
-pub struct KeySample {
+#[derive(Default)]
+pub(crate) struct KeySample {
     /// Whether every key was visited.
-    pub exact: bool,
+    pub(crate) exact: bool,
     /// By prefix: keys and the bytes they are charged, estimated from the sample.
-    pub prefixes: HashMap<Vec<u8>, (f64, f64)>,
+    pub(crate) prefixes: HashMap<Vec<u8>, (f64, f64)>,
     /// The same for all prefixes beyond `PREFIXES_MAX`.
-    pub other: (f64, f64),
-    /// The same by type of the value, for strings and collections.
-    pub types: Vec<(Kind, (f64, f64))>,
-    /// The biggest known keys, the biggest first.
-    pub biggest: Vec<BigKey>,
-}
-
-/// A sample with what the public [`KeySample`] has no place for.
-pub(crate) struct DetailedSample {
-    /// Its `types` are empty.
-    pub(crate) sample: KeySample,
+    pub(crate) other: (f64, f64),
+    /// The same by type of the value.
+    pub(crate) types: BTreeMap<ValueType, Share>,
     /// The bytes that compression saves, by prefix; [`OTHER`] stands for those beyond the limit.
     pub(crate) savings: HashMap<Vec<u8>, f64>,
-    pub(crate) types: BTreeMap<ValueType, Share>,
+    /// The biggest known keys, the biggest first.
+    pub(crate) biggest: Vec<BigKey>,
 }
 
 #[derive(Default)]
@@ -43,17 +36,7 @@ pub(crate) struct Share {
 impl Store {
     /// Takes a sample. Locks one shard after another, so the caller must hold no shard lock. `now` is in milliseconds
     /// since 1970.
-    pub fn sample_keys(&self, now: u64) -> KeySample {
-        let DetailedSample { sample, types, .. } = self.sample_in_detail(now);
-        let core = types.into_iter().filter(|(kind, _)| *kind == kind.core());
-        KeySample {
-            types: core.map(|(kind, it)| (kind.core(), (it.keys, it.bytes))).collect(),
-            ..sample
-        }
-    }
-
-    pub(crate) fn sample_in_detail(&self, now: u64) -> DetailedSample {
-        let (mut savings, mut types) = (HashMap::new(), BTreeMap::<_, Share>::new());
+    pub(crate) fn sample_keys(&self, now: u64) -> KeySample {
         let separator = self.usage.separator();
         let mut key_sample = KeySample { exact: true, ..KeySample::default() };
         // First, so that deleted keys do not keep others out.
@@ -67,7 +50,7 @@ impl Store {
             for handle in visited.into_iter().filter(|handle| shard.is_live(*handle, now)) {
                 let Some(db) = shard.tags.db(shard.entries.meta(handle).tag()) else { continue };
                 let (key, bytes) = (shard.entries.key(handle), shard.entries.charge(handle));
-                let share = types.entry(shard.entries.lazy(handle).kind()).or_default();
+                let share = key_sample.types.entry(shard.entries.lazy(handle).kind()).or_default();
                 share.keys += each;
                 share.bytes += each * bytes as f64;
                 let prefix = separator.prefix_of(key);
@@ -85,7 +68,8 @@ impl Store {
                 let full = shard.entries.full_charge(handle);
                 if full > bytes && !shard.entries.is_cold(handle) {
                     let prefix = if known { prefix } else { OTHER };
-                    *savings.entry(prefix.to_vec()).or_default() += each * (full - bytes) as f64;
+                    *key_sample.savings.entry(prefix.to_vec()).or_default() +=
+                        each * (full - bytes) as f64;
                 }
                 if self.usage.is_big(full) {
                     big.push((full as u64, db, key.to_vec()));
@@ -101,20 +85,12 @@ impl Store {
         }
         self.confirm_big_keys(now);
         key_sample.biggest = self.usage.big_keys();
-        DetailedSample { sample: key_sample, savings, types }
+        key_sample
     }
 
     /// Removes big keys that no longer exist, and updates the sizes of the others.
     pub(super) fn confirm_big_keys(&self, now: u64) {
         self.usage.confirm_big_keys(|key| self.size_of(key, now));
-    }
-
-    /// Returns the type of a big key, which [`Size`] cannot tell for an extension.
-    pub(crate) fn type_of(&self, key: &BigKey) -> Option<ValueType> {
-        let hash = self.hash(&key.key);
-        let shard = self.lock(super::shard_index(hash));
-        let is_key = |handle| shard.entries.is(handle, shard.tags.of(key.db), &key.key);
-        Some(shard.entries.lazy(shard.index.find(hash, is_key)?).kind())
     }
 
     /// Returns the size of a key, if it exists. Does not count as an access.
@@ -137,7 +113,7 @@ impl Store {
             }
             _ => 0,
         };
-        Some(Size { bytes, kind: kind.core(), elements })
+        Some(Size { bytes, kind, elements })
     }
 }
 

@@ -23,13 +23,13 @@ mod walk;
 pub(crate) use exempt::{Bound, Leaves};
 pub use locks::LockSet;
 pub(crate) use patch::Patch;
-pub use scan::SlotCursor;
+pub(crate) use scan::SlotCursor;
 pub(crate) use stored::Stored;
 pub(crate) use undo::UndoLog;
-pub(crate) use walk::{Glimpse, KeyVisitor};
-pub use walk::{RandomKey, Visited, Visitor};
+pub(crate) use walk::RandomKey;
+pub(crate) use walk::{Glimpse, Visitor};
 
-use super::access::{Access, Expiry, KeyView, Outline, View};
+use super::access::{Access, Expiry, KeyView, Outline};
 use super::content::{Content, Input};
 use super::effect::Effect;
 use super::error::Error;
@@ -66,9 +66,9 @@ pub struct Keyspace<'a> {
     /// What was evicted from other shards, to be freed when these are unlocked.
     garbage: Vec<Garbage>,
     /// When room was made last, some shards were skipped because others had locked them.
-    pub has_skipped: bool,
+    pub(crate) has_skipped: bool,
     /// Writes belong to an operation that must complete: they are not refused for lack of memory.
-    pub admits_all: bool,
+    pub(crate) admits_all: bool,
     /// Writes that do not fit are refused, whatever the policy.
     pub(crate) forbids_eviction: bool,
     /// Writes copy keys from a file or another node, so the ceiling of exempt keys does not apply.
@@ -82,11 +82,11 @@ pub struct Keyspace<'a> {
     /// Set while a script or transaction runs.
     deferred: Option<Deferred>,
     /// The database that keys are looked up in.
-    pub db: u8,
+    pub(crate) db: u8,
     /// The time, in milliseconds since 1970.
-    pub now: u64,
+    pub(crate) now: u64,
     /// Reads do not count as use.
-    pub is_quiet: bool,
+    pub(crate) is_quiet: bool,
     /// The client whose commands change the keys, if it tracks keys; otherwise 0.
     writer: u64,
 }
@@ -133,26 +133,26 @@ impl<'a> Keyspace<'a> {
 
     /// Returns whether the shard of the key with this hash is locked.
     #[inline]
-    pub fn holds(&self, hash: u64) -> bool {
+    pub(crate) fn holds(&self, hash: u64) -> bool {
         self.guards[shard_index(hash)].is_some()
     }
 
     /// Returns whether the shard of a key is locked.
     #[cfg(test)]
-    pub fn holds_key(&self, key: &[u8]) -> bool {
+    pub(crate) fn holds_key(&self, key: &[u8]) -> bool {
         self.store.is_some_and(|store| self.holds(store.hash(key)))
     }
 
     /// Switches to another request for one key, whose shard is locked and whose hash is known.
     #[inline]
-    pub fn switch_to(&mut self, db: u8, now: u64, key: &[u8], hash: u64) {
+    pub(crate) fn switch_to(&mut self, db: u8, now: u64, key: &[u8], hash: u64) {
         (self.db, self.now) = (db, now);
         self.set_key(key, hash);
     }
 
     /// Unlocks all shards, then frees what takes long.
     #[inline(always)]
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         // Mostly, one shard is locked and has nothing to free.
         if self.locked.is_power_of_two() {
             let guard = &mut self.guards[self.locked.trailing_zeros() as usize % SHARDS];
@@ -185,14 +185,14 @@ impl<'a> Keyspace<'a> {
     /// Prefetches what a lookup of the key with this hash will need, if its shard is locked. Returns whether another
     /// step is useful.
     #[inline(always)]
-    pub fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
+    pub(crate) fn prefetch(&self, hash: u64, what: PrefetchStage) -> bool {
         let shard = self.guards[shard_index(hash)].as_ref();
         shard.is_some_and(|shard| shard.prefetch(hash, what))
     }
 
     /// Returns the hash of a key, if this server has a store.
     #[inline(always)]
-    pub fn hash(&self, key: &[u8]) -> Option<u64> {
+    pub(crate) fn hash(&self, key: &[u8]) -> Option<u64> {
         self.known.hash_of(key).or_else(|| self.store.map(|store| store.hash(key)))
     }
 
@@ -204,27 +204,22 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Switches to a command that may write to all locked shards.
-    pub fn clear_key(&mut self) {
+    pub(crate) fn clear_key(&mut self) {
         (self.only_key, self.hot_entry) = (None, None);
     }
 
     /// Creates the keyspace of a server that holds no keys: a coordinator.
-    pub fn nowhere(db: u8, now: u64) -> Self {
+    pub(crate) fn nowhere(db: u8, now: u64) -> Self {
         Keyspace::new(None, None, db, now)
     }
 
     /// Returns the store that these shards belong to, if this server has one.
-    pub fn store(&self) -> Option<&'a Store> {
+    pub(crate) fn store(&self) -> Option<&'a Store> {
         self.store
     }
 
     /// Looks up the value and metadata of a key.
-    pub fn view(&mut self, key: &[u8], access: Access) -> Option<View<'_>> {
-        self.inspect(key, access).map(KeyView::core)
-    }
-
-    /// Does the same for a value of any type.
-    pub(crate) fn inspect(&mut self, key: &[u8], access: Access) -> Option<KeyView<'_>> {
+    pub(crate) fn view(&mut self, key: &[u8], access: Access) -> Option<KeyView<'_>> {
         let (now, budget) = (self.now, &self.store?.budget);
         self.access::<true>(key, access).map(|(shard, handle)| shard.view(handle, now, budget))
     }
@@ -292,7 +287,7 @@ impl<'a> Keyspace<'a> {
     ///
     /// # Errors
     /// The value is of another type.
-    pub fn get_to_change(&mut self, key: &[u8]) -> Result<Option<Str<'_>>, Error> {
+    pub(crate) fn get_to_change(&mut self, key: &[u8]) -> Result<Option<Str<'_>>, Error> {
         let is_quiet = self.is_quiet;
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
@@ -362,7 +357,7 @@ impl<'a> Keyspace<'a> {
     /// # Errors
     /// As [`Keyspace::put`].
     #[inline]
-    pub fn put_as(
+    pub(crate) fn put_as(
         &mut self,
         key: &[u8],
         value: Str<'_>,
@@ -403,7 +398,7 @@ impl<'a> Keyspace<'a> {
     /// # Errors
     /// The value is of another type; or `OOM` if the new one alone is larger than the memory limit, or its
     /// shard has no cell left. Then nothing is changed.
-    pub fn modify<T>(
+    pub(crate) fn modify<T>(
         &mut self,
         key: &[u8],
         new_len: usize,
@@ -416,7 +411,7 @@ impl<'a> Keyspace<'a> {
     ///
     /// # Errors
     /// As [`Keyspace::modify`].
-    pub fn try_modify<T>(
+    pub(crate) fn try_modify<T>(
         &mut self,
         key: &[u8],
         new_len: usize,
@@ -461,7 +456,7 @@ impl<'a> Keyspace<'a> {
     /// # Errors
     /// `OOM` if its shard has no cell left for an entry with an expiry time, or a value on disk would have to stay in
     /// memory and has no room there; then nothing is changed.
-    pub fn expire(&mut self, key: &[u8], expiry: Expiry) -> Result<bool, Error> {
+    pub(crate) fn expire(&mut self, key: &[u8], expiry: Expiry) -> Result<bool, Error> {
         let (store, hash, db, now) = self.prepare(key);
         let budget = &store.budget;
         let crowded = store.pool.is_crowded();
@@ -506,7 +501,7 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Removes a key. Returns whether it existed.
-    pub fn remove(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         let found = shard.find(hash, db, key, now, &store.budget);
@@ -522,19 +517,19 @@ impl<'a> Keyspace<'a> {
 
     /// Returns whether events of a class are published. If not, callers need not determine which events there are.
     #[inline]
-    pub fn notifies(&self, class: Classes) -> bool {
+    pub(crate) fn notifies(&self, class: Classes) -> bool {
         self.store.is_some_and(|store| store.events.wants(class))
     }
 
     /// Returns whether events of any class are published.
     #[inline]
-    pub fn has_notifications(&self) -> bool {
+    pub(crate) fn has_notifications(&self) -> bool {
         self.notifies(Classes::BY_KEY | Classes::BY_EVENT | Classes::WITH_FIELDS)
     }
 
     /// Publishes an event of a key, if its class is enabled.
     #[inline]
-    pub fn notify(&self, class: Classes, event: &str, key: &[u8]) {
+    pub(crate) fn notify(&self, class: Classes, event: &str, key: &[u8]) {
         if let Some(store) = self.store.filter(|_| !self.is_muted) {
             store.events.notify(class, event, self.db, key);
         }
@@ -587,7 +582,7 @@ impl<'a> Keyspace<'a> {
 
     /// Publishes that elements were removed from a collection, and that the key was deleted if none are left.
     #[inline]
-    pub fn notify_removed(&mut self, class: Classes, event: &str, key: &[u8]) {
+    pub(crate) fn notify_removed(&mut self, class: Classes, event: &str, key: &[u8]) {
         self.notify(class, event, key);
         if self.notifies(Classes::GENERIC) && !self.contains(key) {
             self.notify(Classes::GENERIC, "del", key);

@@ -33,9 +33,9 @@ pub enum Op {
 }
 
 /// Number of keys.
-pub const KEYS: u8 = 40;
+pub(crate) const KEYS: u8 = 40;
 /// An idle time in seconds: at least that of any other key, so that the key is evicted next.
-pub const IDLE_S: u64 = 1_000_000;
+pub(crate) const IDLE_S: u64 = 1_000_000;
 
 /// Decodes operations from a fuzzer's bytes, four each.
 pub fn decode(bytes: &[u8]) -> Vec<Op> {

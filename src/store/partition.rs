@@ -1,7 +1,7 @@
 //! How a store is divided: into databases for its clients, and into shards for its workers.
 
 /// Number of databases that clients can select, unless `databases` gives more.
-pub const DATABASES: usize = 16;
+pub(crate) const DATABASES: usize = 16;
 /// Number of databases of a store.
 pub(crate) const DATABASES_MAX: usize = 64;
 /// A set of them, with a bit for each.
@@ -10,7 +10,7 @@ pub(crate) type DbSet = u64;
 /// Number of shards of a store. With several shards, workers rarely wait for each other. There are few because each has
 /// its own LRU order: in a simulation with a busy trace, 16 of them reduced the hit ratio by 0.0002, compared with a
 /// single order.
-pub const SHARDS: usize = 16;
+pub(crate) const SHARDS: usize = 16;
 
 /// The bit set of all shards.
 pub(super) const ALL: u32 = (1 << SHARDS) - 1;

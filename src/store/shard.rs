@@ -60,7 +60,7 @@ const WHEEL_STEPS: usize = 256;
 
 /// What to prefetch for a lookup, in this order. Each step needs the data of the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PrefetchStage {
+pub(crate) enum PrefetchStage {
     /// The bucket of the key.
     Bucket,
     /// The entry, or the overflow bucket if the entry is not in the first one.
@@ -71,36 +71,36 @@ pub enum PrefetchStage {
 
 /// Counters of one database in one shard.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
-pub struct DbStats {
+pub(crate) struct DbStats {
     /// Keys.
-    pub keys: u64,
+    pub(crate) keys: u64,
     /// Keys with an expiry.
-    pub expires: u64,
+    pub(crate) expires: u64,
     /// Sum of the times at which those expire, in milliseconds since 1970.
-    pub expires_at_sum: u128,
+    pub(crate) expires_at_sum: u128,
 }
 
 /// Counters of one shard.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct ShardStats {
+pub(crate) struct ShardStats {
     /// Reads that found their key.
-    pub hits: u64,
+    pub(crate) hits: u64,
     /// Reads that did not.
-    pub misses: u64,
+    pub(crate) misses: u64,
     /// Keys that expired.
-    pub expired: u64,
+    pub(crate) expired: u64,
     /// Fields of hashes that expired.
-    pub expired_fields: u64,
+    pub(crate) expired_fields: u64,
     /// Keys evicted to make room.
-    pub evicted: u64,
+    pub(crate) evicted: u64,
     /// Changes of keys and values.
-    pub changes: u64,
+    pub(crate) changes: u64,
     /// Entries moved to release the memory of sparse runs.
-    pub moved: u64,
+    pub(crate) moved: u64,
 }
 
 /// A part of the keyspace with one writer at a time.
-pub struct Shard {
+pub(crate) struct Shard {
     pub(super) entries: Entries,
     pub(super) index: Index,
     pub(super) eviction: Eviction,
@@ -110,7 +110,7 @@ pub struct Shard {
     /// The part of it that belongs to removed elements of collections.
     charged_garbage: usize,
     /// Since start or `CONFIG RESETSTAT`.
-    pub stats: ShardStats,
+    pub(crate) stats: ShardStats,
     pub(super) tags: Tags,
     directories: directories::Directories,
     exempt: exempt::Exempt,

@@ -14,7 +14,7 @@ const MOVES_PER_STEP: usize = 64;
 /// The position of a walk. No key is visited twice, and every key that exists throughout is visited, even if the index
 /// grows or shrinks meanwhile: positions refer to hashes, not to buckets.
 #[derive(Clone, Copy, Default)]
-pub struct ScanCursor {
+pub(crate) struct ScanCursor {
     shard: usize,
     position: u32,
     /// The walk ends with its current shard.
@@ -23,18 +23,13 @@ pub struct ScanCursor {
 
 impl ScanCursor {
     /// Returns the position of a SCAN cursor, which is below 2^36.
-    pub fn of_cursor(cursor: u64) -> Self {
+    pub(crate) fn of_cursor(cursor: u64) -> Self {
         ScanCursor::at(usize::try_from(cursor >> 32).unwrap_or(SHARDS), cursor as u32)
     }
 
     /// Returns the SCAN cursor of the position, which is 0 at the end.
-    pub fn cursor(self) -> u64 {
+    pub(crate) fn cursor(self) -> u64 {
         if self.is_end() { 0 } else { (self.shard as u64) << 32 | u64::from(self.position) }
-    }
-
-    /// Returns the beginnings of walks over one shard each.
-    pub fn of_each_shard() -> impl Iterator<Item = Self> {
-        (0..SHARDS).map(|shard| ScanCursor::within(shard, 0))
     }
 
     /// Returns a position in a walk over one shard.
@@ -68,7 +63,7 @@ impl ScanCursor {
     }
 
     /// Returns whether there is nothing more to visit.
-    pub fn is_end(self) -> bool {
+    pub(crate) fn is_end(self) -> bool {
         self.shard >= SHARDS
     }
 
@@ -150,16 +145,7 @@ impl<'a> Limit<'a> {
 ///
 /// It misses no key that existed when it began. Keys that are added while it runs may or may not be removed. On a store
 /// by slot ([`Store::by_slot`]), it visits only these keys, on others all.
-///
-/// ```
-/// use larder::slot::SlotSet;
-/// use larder::store::{Policy, Store, Sweep};
-/// let store = Store::by_slot(0, Policy::AllkeysLru);
-/// let mut sweep = Sweep::new(SlotSet::all());
-/// while sweep.step(&store) {}
-/// assert_eq!(sweep.removed(), 0);
-/// ```
-pub struct Sweep {
+pub(crate) struct Sweep {
     slots: SlotSet,
     /// The only database that it concerns, if there is one.
     db: Option<u8>,
@@ -169,19 +155,19 @@ pub struct Sweep {
 
 impl Sweep {
     /// Creates a sweep that has not begun yet.
-    pub fn new(slots: SlotSet) -> Self {
+    pub(crate) fn new(slots: SlotSet) -> Self {
         Sweep { slots, db: None, scan_at: ScanCursor::default(), removed: 0 }
     }
 
     /// Limits the sweep to one database.
     #[must_use]
-    pub fn of_db(self, db: u8) -> Self {
+    pub(crate) fn of_db(self, db: u8) -> Self {
         Sweep { db: Some(db), ..self }
     }
 
     /// Continues for less than 0.1 ms, with one shard locked. Returns whether there is more to do. The caller must hold
     /// no shard lock.
-    pub fn step(&mut self, store: &Store) -> bool {
+    pub(crate) fn step(&mut self, store: &Store) -> bool {
         let Sweep { slots, db: only, scan_at, removed } = self;
         let limit = Limit::new(store, Some(slots));
         limit.seek(scan_at);
@@ -215,7 +201,7 @@ impl Sweep {
 
     /// Fills the holes that the last steps have left, for less than 0.1 ms. Returns whether there is more to do. Otherwise,
     /// [`Store::tick`] does that, at full speed and on a worker. The caller must hold no shard lock.
-    pub fn compact(&self, store: &Store) -> bool {
+    pub(crate) fn compact(&self, store: &Store) -> bool {
         if self.scan_at.is_end() {
             return false;
         }
@@ -227,7 +213,8 @@ impl Sweep {
     }
 
     /// Returns the number of keys removed so far.
-    pub fn removed(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn removed(&self) -> u64 {
         self.removed
     }
 }

@@ -11,7 +11,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// Out of memory if they cannot all fit.
-    pub fn make_room_for_all(
+    pub(crate) fn make_room_for_all(
         &mut self,
         writes: impl Iterator<Item = (usize, usize)>,
     ) -> Result<(), Error> {

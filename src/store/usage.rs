@@ -9,11 +9,11 @@ mod hot;
 mod prefix;
 pub(super) mod queues;
 
-pub use big::{BigKey, Size};
+pub(crate) use big::{BigKey, Size};
 pub(super) use curve::Found;
-pub use hot::HotKey;
+pub(crate) use hot::HotKey;
 pub(crate) use hot::HotKeys;
-pub use prefix::{ByPrefix, OTHER, PrefixUse, Separator};
+pub(crate) use prefix::{ByPrefix, OTHER, PrefixUse, Separator};
 
 use super::DATABASES_MAX;
 use big::BigKeys;
@@ -36,17 +36,17 @@ const CONFIRM_MS: u64 = 100;
 /// Minimum size of a big key, in bytes.
 const BIG_BYTES_MIN: u64 = 1024;
 /// Multiples of the memory for which the curve has points.
-pub const CURVE_TIMES: [f64; 9] = [0.125, 0.25, 0.5, 0.75, 1.0, 1.5, 2.0, 4.0, 8.0];
+pub(crate) const CURVE_TIMES: [f64; 9] = [0.125, 0.25, 0.5, 0.75, 1.0, 1.5, 2.0, 4.0, 8.0];
 
 /// What to sample.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// One access in this many is sampled; 0 disables sampling.
-    pub sampled: u32,
+    pub(crate) sampled: u32,
     /// Whether the miss-ratio curve is wanted.
-    pub curve: bool,
+    pub(crate) curve: bool,
     /// What ends a key's prefix.
-    pub separator: Separator,
+    pub(crate) separator: Separator,
 }
 
 /// How a key was used.
@@ -80,7 +80,7 @@ impl Key<'_> {
 }
 
 /// Access statistics of a store.
-pub struct Usage {
+pub(crate) struct Usage {
     sampled: AtomicU32,
     separator: AtomicU64,
     /// The curve tracks keys whose hash is below this.
@@ -111,13 +111,13 @@ struct Seen {
 
 /// The miss-ratio curve: reads, tracked keys, and for each of [`CURVE_TIMES`] the reads that would hit.
 #[derive(Clone, Debug, Default)]
-pub struct CurvePoints {
+pub(crate) struct CurvePoints {
     /// Reads it covers; the last ten minutes count most.
-    pub reads: f64,
+    pub(crate) reads: f64,
     /// Keys that are tracked.
-    pub tracked: usize,
+    pub(crate) tracked: usize,
     /// Bytes of memory, and reads that would have hit; empty while there are too few samples.
-    pub points: Vec<(u64, f64)>,
+    pub(crate) points: Vec<(u64, f64)>,
 }
 
 impl Usage {
@@ -169,18 +169,18 @@ impl Usage {
     }
 
     /// Returns what ends the prefix of a key.
-    pub fn separator(&self) -> Separator {
+    pub(crate) fn separator(&self) -> Separator {
         Separator::from_bits(self.separator.load(Relaxed))
     }
 
     /// Returns the sampling rate: one access in this many is sampled; 0 disables sampling.
-    pub fn sampled(&self) -> u32 {
+    pub(crate) fn sampled(&self) -> u32 {
         self.sampled.load(Relaxed)
     }
 
     /// Returns the number of accesses up to and including the next sampled one. It is random, so that sampling does not
     /// align with a pattern.
-    pub fn stride(&self) -> u32 {
+    pub(crate) fn stride(&self) -> u32 {
         match self.sampled() {
             0 => RECHECK_AFTER,
             mean => fastrand::u32(1..mean.saturating_mul(2)),
@@ -340,19 +340,19 @@ impl Usage {
     }
 
     /// Returns the accesses by prefix, in no particular order.
-    pub fn prefixes(&self) -> Vec<(Vec<u8>, PrefixUse)> {
+    pub(crate) fn prefixes(&self) -> Vec<(Vec<u8>, PrefixUse)> {
         self.seen().prefixes.list()
     }
 
     /// Returns the most used keys, the hottest first, and the number of accesses to all keys in the same time.
-    pub fn hot_keys(&self) -> (Vec<HotKey>, u64) {
+    pub(crate) fn hot_keys(&self) -> (Vec<HotKey>, u64) {
         let (seen, each) = (self.seen(), u64::from(self.sampled().max(1)));
         (seen.hot.list(each), seen.hot.all() * each)
     }
 
     /// Returns the curve, for multiples of `memory` bytes. `as_now` says that the reads had this much memory, under
     /// LRU: the sample's error at that point, relative to the misses, is then corrected everywhere.
-    pub fn curve(&self, memory: u64, as_now: bool) -> CurvePoints {
+    pub(crate) fn curve(&self, memory: u64, as_now: bool) -> CurvePoints {
         let seen = self.seen();
         if self.tracked_below.load(Relaxed) == 0 {
             return CurvePoints::default();
@@ -379,14 +379,14 @@ impl Usage {
     }
 
     /// Resets the counts of the curve; keys stay tracked.
-    pub fn restart_curve(&self) {
+    pub(crate) fn restart_curve(&self) {
         let mut seen = self.seen();
         seen.curve.reset();
         (seen.reads, seen.hits) = (0.0, 0.0);
     }
 
     /// Forgets what was counted (`CONFIG RESETSTAT`).
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.restart_curve();
         let mut seen = self.seen();
         seen.prefixes = Prefixes::default();

@@ -1,7 +1,7 @@
 //! Values of keys.
 
 use super::error::Error;
-use crate::collections::{Collection, Kind, ListRef};
+use crate::collections::{Collection, Kind};
 use crate::extensions::{ExtensionRef, TYPES};
 use bytes::Bytes;
 use std::ops::Deref;
@@ -21,11 +21,6 @@ impl ValueType {
             ValueType::Core(kind) => kind.name(),
             ValueType::Extension(number) => TYPES[usize::from(number)].name,
         }
-    }
-
-    /// Returns the type that such a value has as a [`Value`].
-    pub(super) fn core(self) -> Kind {
-        if let ValueType::Core(kind) = self { kind } else { Kind::List }
     }
 }
 
@@ -59,61 +54,12 @@ impl<'a> ValueRef<'a> {
     pub(crate) fn string(self) -> Result<Str<'a>, Error> {
         if let ValueRef::Str(string) = self { Ok(string) } else { Err(Error::WrongType) }
     }
-
-    /// Returns the value as the public interface shows it.
-    pub(crate) fn core(self) -> Value<'a> {
-        match self {
-            ValueRef::Str(string) => Value::Str(string),
-            ValueRef::Collection(collection) => Value::Collection(collection),
-            ValueRef::Extension(_) => Value::Collection(Collection::List(ListRef::Packed(&[]))),
-        }
-    }
-}
-
-impl<'a> From<Value<'a>> for ValueRef<'a> {
-    fn from(value: Value<'a>) -> Self {
-        match value {
-            Value::Str(string) => ValueRef::Str(string),
-            Value::Collection(collection) => ValueRef::Collection(collection),
-        }
-    }
-}
-
-/// The value of a key, for code that knows only strings and collections. A value of another type, such as a JSON
-/// document, appears as an empty list, which no key can have.
-#[derive(Clone, Copy)]
-pub enum Value<'a> {
-    /// A byte string.
-    Str(Str<'a>),
-    /// A collection.
-    Collection(Collection<'a>),
-}
-
-impl<'a> Value<'a> {
-    /// Returns its type.
-    pub fn kind(&self) -> Kind {
-        match self {
-            Value::Str(_) => Kind::String,
-            Value::Collection(collection) => collection.kind(),
-        }
-    }
-
-    /// Returns the string.
-    ///
-    /// # Errors
-    /// It is of another type.
-    pub fn string(self) -> Result<Str<'a>, Error> {
-        match self {
-            Value::Str(string) => Ok(string),
-            Value::Collection(_) => Err(Error::WrongType),
-        }
-    }
 }
 
 /// How a string was last written. That decides how Redis would store it, which OBJECT ENCODING shows, and whether it is a
 /// counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Form {
+pub(crate) enum Form {
     /// It was set. Redis stores it as an integer if it is one, and embeds it in its object if it is short.
     #[default]
     Natural,
@@ -131,10 +77,10 @@ pub enum Form {
 
 impl Form {
     /// Longest string that Redis embeds; longer ones are always separate.
-    pub const EMBEDDED_MAX: usize = 44;
+    pub(crate) const EMBEDDED_MAX: usize = 44;
 
     /// Returns the form of a separate string that is no counter.
-    pub fn raw(len: usize) -> Self {
+    pub(crate) fn raw(len: usize) -> Self {
         if len <= Self::EMBEDDED_MAX { Form::Separate } else { Form::Natural }
     }
 
@@ -169,10 +115,10 @@ impl<'a> Str<'a> {
     }
 
     /// Returns an owned copy; large strings are shared, not copied.
-    pub fn to_bytes(&self) -> Bytes {
+    pub(crate) fn to_bytes(self) -> Bytes {
         match self {
             Str::Slice(bytes) => Bytes::copy_from_slice(bytes),
-            Str::Shared(bytes) => (*bytes).clone(),
+            Str::Shared(bytes) => bytes.clone(),
         }
     }
 }

@@ -22,7 +22,7 @@ fn bit(worker: usize) -> u64 {
 }
 
 /// Sets which worker runs on this thread.
-pub fn name_worker(worker: usize) {
+pub(crate) fn name_worker(worker: usize) {
     WORKER.set(bit(worker));
 }
 
@@ -32,7 +32,7 @@ pub struct Busy;
 
 /// The workers that wait for a lock, as bit sets.
 #[derive(Default)]
-pub struct Waits {
+pub(crate) struct Waits {
     /// A script has run for too long, so requests no longer wait.
     is_busy: AtomicBool,
     /// Workers that wait in order to execute a request.
@@ -74,7 +74,7 @@ impl Waits {
     }
 
     /// Returns how long requests have waited for locks in total, in nanoseconds.
-    pub fn waited_ns(&self) -> u64 {
+    pub(crate) fn waited_ns(&self) -> u64 {
         self.waited_ns.load(Relaxed)
     }
 
@@ -100,7 +100,7 @@ impl Waits {
     }
 
     /// Makes all requests stop waiting, and returns when they have. The caller must hold the locks of all shards.
-    pub fn reject_requests(&self) {
+    pub(crate) fn reject_requests(&self) {
         self.is_busy.store(true, SeqCst);
         while self.requests.load(SeqCst) != 0 {
             std::thread::sleep(SHORT_WAIT);
@@ -108,13 +108,13 @@ impl Waits {
     }
 
     /// Lets requests wait again.
-    pub fn admit_requests(&self) {
+    pub(crate) fn admit_requests(&self) {
         self.is_busy.store(false, SeqCst);
     }
 
     /// Returns whether a worker is blocked until the caller, which must hold the locks of all shards, releases them or
     /// turns requests away.
-    pub fn blocks(&self, worker: usize) -> bool {
+    pub(crate) fn blocks(&self, worker: usize) -> bool {
         let requests = if self.is_busy.load(SeqCst) { 0 } else { self.requests.load(SeqCst) };
         (self.others.load(SeqCst) | requests) & bit(worker) != 0
     }

@@ -59,7 +59,7 @@ struct Effort {
 }
 
 impl Visitor for Effort {
-    fn visit(&mut self, _: Visited<'_>) {
+    fn visit(&mut self, _: Glimpse<'_>) {
         self.keys += 1;
     }
 
@@ -77,7 +77,7 @@ fn a_small_database_costs_little_beside_a_large_one() {
         (0..10).for_each(|key| put(&store, 1, &format!("late{key}"), ""));
         let (mut scan_at, mut effort) = (ScanCursor::default(), Effort::default());
         while !scan_at.is_end() {
-            store.lock_none(1, 1000).visit(&mut scan_at, &mut effort);
+            store.lock_none(1, 1000).visit_keys(&mut scan_at, &mut effort);
         }
         assert!(effort.keys == 20 && effort.passed < 1000, "{}, {}", effort.keys, effort.passed);
         flush(&store, 1);
@@ -165,7 +165,7 @@ fn a_random_key_of_a_small_database_is_found_among_many() {
 struct Count(HashSet<Vec<u8>>);
 
 impl Visitor for Count {
-    fn visit(&mut self, visited: Visited<'_>) {
+    fn visit(&mut self, visited: Glimpse<'_>) {
         assert!(self.0.insert(visited.key.to_vec()), "a key is met once");
     }
 
@@ -181,7 +181,7 @@ fn a_visit_has_one_shard_locked_and_meets_every_key_that_stays_once() {
     put(&store, 0, &"long".repeat(1000), "x");
     let (mut scan_at, mut count, mut next) = (ScanCursor::default(), Count(HashSet::new()), 20_000);
     while !scan_at.is_end() {
-        store.lock_none(0, 1000).visit(&mut scan_at, &mut count);
+        store.lock_none(0, 1000).visit_keys(&mut scan_at, &mut count);
         // The index grows and shrinks meanwhile.
         if next < 60_000 {
             (next..next + 100).for_each(|key| put(&store, 1, &key.to_string(), "x"));
@@ -220,7 +220,7 @@ fn hides_keys(store: &Store) {
     let visited = |store: &Store| {
         let (mut scan_at, mut count) = (ScanCursor::default(), Count(HashSet::new()));
         while !scan_at.is_end() {
-            store.lock_none(0, 1000).visit(&mut scan_at, &mut count);
+            store.lock_none(0, 1000).visit_keys(&mut scan_at, &mut count);
         }
         count.0.len()
     };

@@ -9,11 +9,11 @@ const PRUNE_MIN: usize = 64;
 
 /// A client's watch on some keys. It ends when it is dropped.
 #[derive(Default, Debug)]
-pub struct Watch(AtomicBool);
+pub(crate) struct Watch(AtomicBool);
 
 impl Watch {
     /// Returns whether one of the keys was changed.
-    pub fn is_touched(&self) -> bool {
+    pub(crate) fn is_touched(&self) -> bool {
         self.0.load(Relaxed)
     }
 

@@ -3,8 +3,9 @@
 use super::gate::Gate;
 use super::harness::{Cluster, cluster_command};
 use crate::util::{Server, Value, free_addr, ok, prove, wait_for};
-use larder::cluster::{Secret, slot_of};
+use larder::cluster::Secret;
 use larder::membership::ClusterKey;
+use larder::slot::slot_of;
 use std::process::Command;
 use std::time::Duration;
 

@@ -100,7 +100,7 @@ fn in_lines(mut live: Live, samples: Receiver<Sample>, by: Option<By>, count: u6
     let mut had_problem = false;
     for (when, answer) in samples.into_iter().take(count as usize) {
         good = answer.is_ok();
-        // Statistics a problem once when it begins, since the lines have no space for it.
+        // Report a problem once when it begins, since the lines have no space for it.
         let cluster = answer.as_ref().ok().and_then(|answer| answer.report.cluster.as_ref());
         let problem = cluster.map_or("", |cluster| &cluster.problem);
         if !std::mem::replace(&mut had_problem, !problem.is_empty()) && had_problem {

@@ -6,7 +6,7 @@ use super::super::table::{ClusterId, Epoch, Table};
 ///
 /// [`super::GroupAuthority`] replaces the file by a group of processes with a replicated log. Then only the leader of
 /// the group has an [`super::Authority`].
-pub trait TableAuthority {
+pub(crate) trait TableAuthority {
     /// Returns the current table.
     fn table(&self) -> &Table;
 
@@ -37,11 +37,11 @@ pub trait TableAuthority {
 
 /// The proposed table is not based on the current one, or another decision is pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Conflict;
+pub(crate) struct Conflict;
 
 /// An event of a [`TableAuthority`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub(crate) enum Decision {
     /// The proposed table is in force now, and will be after a restart.
     Decided,
     /// The proposed table is not in force.
@@ -60,7 +60,7 @@ pub(super) const JUMP: u64 = 1 << 20;
 /// If the file is restored from an old copy, its next tables would get epochs that were already used. So epochs jump by
 /// a random distance at each start. Then the epoch of a table from before the restore is recognised as unknown, whether
 /// it is higher or lower than the current one.
-pub struct FileAuthority {
+pub(crate) struct FileAuthority {
     table: Table,
     /// The last epoch on file at the start, and the first new one.
     on_file: Epoch,
@@ -98,13 +98,13 @@ impl FileAuthority {
     }
 
     /// Returns whether no write is pending, and the result of the last one has been taken.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.writing.is_none() && self.done.is_none()
     }
 
     /// Reports the result of writing. After a failure the file may contain either table; the new one has not been in
     /// force.
-    pub fn written(&mut self, is_durable: bool) {
+    pub(crate) fn written(&mut self, is_durable: bool) {
         if let Some(table) = self.writing.take() {
             self.done = Some(if is_durable { Decision::Decided } else { Decision::Dropped });
             if is_durable {

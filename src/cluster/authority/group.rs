@@ -8,7 +8,7 @@ use super::file::{Conflict, Decision, FileAuthority, JUMP, TableAuthority};
 /// [`GroupAuthority::take_unwritten`] to the group, confirms the leadership when [`GroupAuthority::take_confirmation`]
 /// asks for it, and reports both results. It is dropped when the term ends. The next leader learns from the log whether
 /// the last proposal was committed.
-pub struct GroupAuthority {
+pub(crate) struct GroupAuthority {
     table: Table,
     /// The epoch of the first table, and the id of the cluster, if there is none yet.
     first: Epoch,
@@ -47,14 +47,14 @@ impl GroupAuthority {
     }
 
     /// Returns a table to propose, once, as an update of the table of this epoch.
-    pub fn take_unwritten(&mut self) -> Option<(Epoch, Update)> {
+    pub(crate) fn take_unwritten(&mut self) -> Option<(Epoch, Update)> {
         let next = self.proposed.as_ref().filter(|_| !self.is_handed_out)?;
         self.is_handed_out = true;
         Some((self.table.epoch, next.update_since(self.table.epoch)))
     }
 
     /// Reports whether it was committed. As long as that is unknown it may still be, so nothing is reported.
-    pub fn written(&mut self, is_decided: bool) {
+    pub(crate) fn written(&mut self, is_decided: bool) {
         if let Some(next) = self.proposed.take() {
             self.done = Some(if is_decided { Decision::Decided } else { Decision::Dropped });
             if is_decided {
@@ -64,14 +64,14 @@ impl GroupAuthority {
     }
 
     /// Returns the number of a confirmation to begin, if one is needed.
-    pub fn take_confirmation(&mut self) -> Option<u64> {
+    pub(crate) fn take_confirmation(&mut self) -> Option<u64> {
         let is_new = self.asked > self.begun;
         self.begun = self.asked;
         is_new.then_some(self.asked)
     }
 
     /// Reports the result of a confirmation. One that failed is begun again.
-    pub fn confirmed(&mut self, number: u64, is_sure: bool) {
+    pub(crate) fn confirmed(&mut self, number: u64, is_sure: bool) {
         if !is_sure {
             self.begun = self.begun.min(number.saturating_sub(1));
             return;
@@ -139,7 +139,7 @@ impl TableAuthority for GroupAuthority {
 
 /// A table authority of either kind. One type for both lets [`super::Authority`] keep its knowledge of leases when the
 /// group replaces the file.
-pub enum Decider {
+pub(crate) enum Decider {
     /// One coordinator with a file.
     File(FileAuthority),
     /// The leader of a group.

@@ -75,7 +75,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Returns the nodes that want to join, and their client addresses. The caller finds out whether coordinators can
     /// connect to them.
-    pub fn newcomers(&self, now_ms: u64) -> Vec<(NodeId, String)> {
+    pub(crate) fn newcomers(&self, now_ms: u64) -> Vec<(NodeId, String)> {
         let table = self.decider.table();
         let members = table.members.values().chain(table.streams().map(|(_, it)| &it.standby));
         let members: BTreeSet<NodeId> = members.map(|member| member.id).collect();
@@ -90,7 +90,7 @@ impl<T: TableAuthority> Authority<T> {
 
     /// Sets what is known about the client ports of these nodes. A node whose port is not open does not join. With
     /// `None`, as at first, ports do not matter.
-    pub fn set_ports(&mut self, now_ms: u64, ports: Option<Ports>) {
+    pub(crate) fn set_ports(&mut self, now_ms: u64, ports: Option<Ports>) {
         let before = std::mem::replace(&mut self.ports, ports);
         let (Some(before), Some(ports)) = (&before, &self.ports) else { return };
         for id in ports.opened(before) {

@@ -9,15 +9,15 @@ use crate::cluster::protocol::message::{Heartbeat, Role};
 
 /// A process that sends heartbeats.
 #[derive(Clone, Debug)]
-pub struct Peer {
+pub(crate) struct Peer {
     /// Its last heartbeat.
-    pub heartbeat: Heartbeat,
+    pub(crate) heartbeat: Heartbeat,
     /// When this heartbeat arrived.
-    pub heard_ms: u64,
+    pub(crate) heard_ms: u64,
     /// Whether its connection is open, as far as known.
-    pub is_connected: bool,
+    pub(crate) is_connected: bool,
     /// When its last lease, of any incarnation, has certainly expired.
-    pub lease_end_ms: u64,
+    pub(crate) lease_end_ms: u64,
     /// When its silence began. Later than its last heartbeat if the authority was paused.
     pub(super) quiet_from_ms: u64,
     /// Its connection was closed, and that was not due to a pause of the authority.
@@ -107,7 +107,7 @@ impl Peer {
     }
 
     /// Returns whether it is unavailable.
-    pub fn is_down(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_down(&self, now_ms: u64) -> bool {
         !self.is_connected || self.is_silent(now_ms)
     }
 

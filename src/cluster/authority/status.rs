@@ -8,7 +8,7 @@ use crate::cluster::protocol::message::Role;
 impl<T: TableAuthority> Authority<T> {
     /// Returns all members that it knows, and the changes under way. `own` is the member that this authority is part
     /// of.
-    pub fn status(&self, now_ms: u64, own: NodeId) -> Status {
+    pub(crate) fn status(&self, now_ms: u64, own: NodeId) -> Status {
         let table = self.decider.table();
         let (shares, due) = (table.shares(), self.shares_due(now_ms));
         let member = |peer: &Peer| {

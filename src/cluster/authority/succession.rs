@@ -14,7 +14,7 @@ use crate::cluster::protocol::message::Heartbeat;
 impl<T: TableAuthority> Authority<T> {
     /// Creates the authority of a newly elected leader. `heard` are the heartbeats that it received as a follower, and
     /// when.
-    pub fn succeed(
+    pub(crate) fn succeed(
         decider: T,
         step_slots: u16,
         now_ms: u64,
@@ -47,7 +47,7 @@ impl<T: TableAuthority> Authority<T> {
     }
 
     /// Asks all members for a heartbeat now, which renews their leases.
-    pub fn renew(&mut self) -> Vec<Action> {
+    pub(crate) fn renew(&mut self) -> Vec<Action> {
         self.news_to(|_| true);
         std::mem::take(&mut self.actions)
     }

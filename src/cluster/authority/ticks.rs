@@ -5,7 +5,7 @@ use super::{Authority, Peer, TableAuthority};
 
 impl<T: TableAuthority> Authority<T> {
     /// Returns when [`Authority::tick`] is due. After any other call, that may be earlier.
-    pub fn next_tick_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn next_tick_ms(&self, now_ms: u64) -> u64 {
         if self.waiting.is_empty() && self.is_stable(now_ms) {
             // Other periodic work is done at the same multiples.
             (now_ms + 1).next_multiple_of(IDLE_TICK_MS)

@@ -77,7 +77,7 @@ pub(crate) fn simulate_ms(now_ms: Option<u64>) {
 
 /// Returns `CLOCK_BOOTTIME` in milliseconds, which also counts while the machine sleeps, and which nobody can set. In
 /// `larder server`, it leaves out the pauses during which the server was alone.
-pub fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     #[cfg(test)]
     if let Some(now_ms) = SIMULATED_MS.get() {
         return now_ms;

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 ///
 /// Times are the node's `CLOCK_BOOTTIME`, which also counts while the machine sleeps. The clock must be read after the
 /// requests were, and again for [`Fence::holds`].
-pub struct Fence {
+pub(crate) struct Fence {
     epoch: Epoch,
     slots: SlotSet,
     has_all: bool,
@@ -22,7 +22,7 @@ pub struct Fence {
 
 /// Why a node does not serve a slot. Nothing was executed, so the request can safely be sent to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// The node does not own the slot in the table of this epoch.
     NotMine(Epoch),
     /// The node has no lease.
@@ -60,7 +60,7 @@ impl Fence {
     }
 
     /// Returns the epoch of its table.
-    pub fn epoch(&self) -> Epoch {
+    pub(crate) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
@@ -68,7 +68,7 @@ impl Fence {
     ///
     /// # Errors
     /// The reason for which it may not.
-    pub fn check(&self, slot: u16, now_ms: u64) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, slot: u16, now_ms: u64) -> Result<(), Refusal> {
         if !self.holds(now_ms) {
             return Err(Refusal::NoLease);
         }
@@ -79,7 +79,7 @@ impl Fence {
     }
 
     /// Returns whether the reply to an executed request may be sent. If not, the client does not learn the outcome.
-    pub fn holds(&self, now_ms: u64) -> bool {
+    pub(crate) fn holds(&self, now_ms: u64) -> bool {
         now_ms < self.until_ms() || self.is_unrivalled()
     }
 
@@ -90,7 +90,7 @@ impl Fence {
     }
 
     /// Returns when the lease ends.
-    pub fn until_ms(&self) -> u64 {
+    pub(crate) fn until_ms(&self) -> u64 {
         // A reader of an outdated value stops too early, never too late.
         self.until_ms.load(Ordering::Relaxed)
     }
@@ -100,18 +100,18 @@ impl Fence {
     }
 
     /// Returns its slots.
-    pub fn slots(&self) -> &SlotSet {
+    pub(crate) fn slots(&self) -> &SlotSet {
         &self.slots
     }
 
     /// Returns whether it has slots that the other one lacks.
-    pub fn has_more_than(&self, other: &Fence) -> bool {
+    pub(crate) fn has_more_than(&self, other: &Fence) -> bool {
         !self.slots.without(&other.slots).is_empty()
     }
 
     /// Extends the lease to that of a newer fence, unless it has expired. Requests use this fence until the newer one
     /// is published to all workers.
-    pub fn prolong(&self, now_ms: u64, newer: &Fence) {
+    pub(crate) fn prolong(&self, now_ms: u64, newer: &Fence) {
         if self.holds(now_ms) {
             self.extend(newer.until_ms());
         }

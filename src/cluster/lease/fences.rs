@@ -11,7 +11,7 @@ const BATCH_MS: u64 = 200;
 ///
 /// Only publishing contends with the workers for these locks. Once it is done, no request that started under an older
 /// fence is in flight.
-pub struct Fences {
+pub(crate) struct Fences {
     by_worker: Box<[Mutex<Arc<Fence>>]>,
     /// The last published fence. Separate, because the caller of [`Fences::current`] may hold the lock of a worker.
     current: Mutex<Arc<Fence>>,
@@ -19,19 +19,19 @@ pub struct Fences {
 
 impl Fences {
     /// Creates the fences of this many workers. They let nothing through.
-    pub fn new(workers: usize) -> Self {
+    pub(crate) fn new(workers: usize) -> Self {
         let none = Arc::new(Fence::none());
         let by_worker = (0..workers).map(|_| Mutex::new(none.clone())).collect();
         Fences { by_worker, current: Mutex::new(none) }
     }
 
     /// Starts a batch of a worker, whose requests have all been read. The worker must not await anything until it ends.
-    pub fn enter(&self, worker: usize) -> Entered<'_> {
+    pub(crate) fn enter(&self, worker: usize) -> Entered<'_> {
         Entered { fence: lock(&self.by_worker[worker]), now_ms: now_ms() }
     }
 
     /// Publishes a fence to all workers. When this returns, no request that started under an older one is in flight.
-    pub fn publish(&self, fence: &Arc<Fence>) {
+    pub(crate) fn publish(&self, fence: &Arc<Fence>) {
         for own in &self.by_worker {
             *lock(own) = fence.clone();
         }
@@ -41,13 +41,13 @@ impl Fences {
     }
 
     /// Returns the last published fence.
-    pub fn current(&self) -> Arc<Fence> {
+    pub(crate) fn current(&self) -> Arc<Fence> {
         lock(&self.current).clone()
     }
 }
 
 /// The fence of a batch of requests, locked, and the time when the batch started.
-pub struct Entered<'a> {
+pub(crate) struct Entered<'a> {
     fence: MutexGuard<'a, Arc<Fence>>,
     now_ms: u64,
 }
@@ -57,7 +57,7 @@ impl Entered<'_> {
     ///
     /// # Errors
     /// The reason for which it may not.
-    pub fn check(&self, slot: u16) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, slot: u16) -> Result<(), Refusal> {
         self.fence.check(slot, self.now_ms)
     }
 
@@ -78,7 +78,7 @@ impl Entered<'_> {
     }
 
     /// Returns whether the replies of the batch may be sent. Called once, at its end.
-    pub fn holds(&self) -> bool {
+    pub(crate) fn holds(&self) -> bool {
         self.fence.holds(now_ms())
     }
 }

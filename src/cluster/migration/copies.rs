@@ -17,22 +17,22 @@ const IS_FREQUENCY: u32 = 1 << 31;
 
 /// A key with a string value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StringCopy<'a> {
+pub(crate) struct StringCopy<'a> {
     /// Its name.
-    pub name: &'a [u8],
+    pub(crate) name: &'a [u8],
     /// Its value.
-    pub value: &'a [u8],
+    pub(crate) value: &'a [u8],
     /// When it expires, in milliseconds since 1970; 0 for never.
-    pub expires_at: u64,
+    pub(crate) expires_at: u64,
     /// Seconds since its last use.
-    pub idle_s: u64,
+    pub(crate) idle_s: u64,
     /// Its LFU counter, if the policy has one.
-    pub frequency: Option<u8>,
+    pub(crate) frequency: Option<u8>,
 }
 
 impl<'a> StringCopy<'a> {
     /// Appends the key. Name and value must be shorter than 4 GiB each.
-    pub fn append(&self, out: &mut BytesMut) {
+    pub(crate) fn append(&self, out: &mut BytesMut) {
         let idle = self.idle_s.min(u64::from(IS_FREQUENCY - 1)) as u32;
         out.reserve(HEADER + self.name.len() + self.value.len());
         out.put_u32_le(self.name.len() as u32);
@@ -44,7 +44,7 @@ impl<'a> StringCopy<'a> {
     }
 
     /// Reads the first key, and returns it with the remaining bytes. `None` if it is incomplete.
-    pub fn split_first(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+    pub(crate) fn split_first(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (header, rest) = bytes.split_first_chunk::<HEADER>()?;
         let number = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| header[at + byte]));
         let (name, rest) = rest.split_at_checked(number(0) as usize)?;

@@ -27,20 +27,20 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The slots that are being copied to this node, and those whose copy is complete.
-pub struct Imports(Mutex<State>);
+pub(crate) struct Imports(Mutex<State>);
 
 /// Databases whose copies differ from the data of their owner, as bit sets of the first 16.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outdated {
+pub(crate) struct Outdated {
     /// Their keys must be copied again.
-    pub missing: u16,
+    pub(crate) missing: u16,
     /// They were flushed after the owner had lost their slots: the copied keys must be removed.
-    pub flushed: u16,
+    pub(crate) flushed: u16,
 }
 
 /// Why slots are not complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Incomplete {
+pub(crate) enum Incomplete {
     /// The connection is not copying them.
     NotCopied,
     /// These databases were flushed or swapped.
@@ -112,7 +112,7 @@ impl Imports {
     /// Handles a connection's request to write keys of slots. Returns whether it may do so already; otherwise it must
     /// ask again shortly. `member` names the member that opened the connection, or is empty. Older connections of the
     /// same member lose access to these slots, since this node may not have noticed that such a connection has ended.
-    pub fn ask(&self, client: u64, member: &str, slots: &SlotSet) -> bool {
+    pub(crate) fn ask(&self, client: u64, member: &str, slots: &SlotSet) -> bool {
         let is_open = self.is_open(client, slots);
         if !is_open {
             let mut state = self.state();
@@ -124,12 +124,12 @@ impl Imports {
     }
 
     /// Returns whether a connection may write keys of all these slots.
-    pub fn is_open(&self, client: u64, slots: &SlotSet) -> bool {
+    pub(crate) fn is_open(&self, client: u64, slots: &SlotSet) -> bool {
         self.state().open.get(&client).is_some_and(|open| slots.without(open).is_empty())
     }
 
     /// Returns whether a connection may write keys of a slot. If so, records that it writes to this database.
-    pub fn admits(&self, client: u64, slot: u16, db: u8) -> bool {
+    pub(crate) fn admits(&self, client: u64, slot: u16, db: u8) -> bool {
         let mut state = self.state();
         let is_open = state.open.get(&client).is_some_and(|open| open.has(slot));
         if is_open {
@@ -139,7 +139,7 @@ impl Imports {
     }
 
     /// Returns the slots whose keys a connection may write. If there are any, records that it writes to this database.
-    pub fn open_to(&self, client: u64, db: u8) -> SlotSet {
+    pub(crate) fn open_to(&self, client: u64, db: u8) -> SlotSet {
         let mut state = self.state();
         let Some(open) = state.open.get(&client).cloned() else { return SlotSet::default() };
         state.databases.entry(client).or_default().written |= 1 << db;
@@ -151,7 +151,7 @@ impl Imports {
     ///
     /// # Errors
     /// The connection is not copying these slots, or databases were flushed or swapped here.
-    pub fn complete(
+    pub(crate) fn complete(
         &self,
         client: u64,
         runs: &[Range<u16>],
@@ -196,7 +196,7 @@ impl Imports {
     }
 
     /// Records that keys of slots are lost, because there was no memory for their copies.
-    pub fn note_lost(&self, keys: u64) {
+    pub(crate) fn note_lost(&self, keys: u64) {
         let mut state = self.state();
         state.lost = state.lost.saturating_add(keys);
     }
@@ -210,7 +210,7 @@ impl Imports {
     }
 
     /// Returns the number of keys that were lost because there was no memory for their copies.
-    pub fn lost(&self) -> u64 {
+    pub(crate) fn lost(&self) -> u64 {
         self.state().lost
     }
 
@@ -251,7 +251,7 @@ impl Imports {
     }
 
     /// Starts to copy a database again. Returns the slots whose keys must first be removed from the database.
-    pub fn renew(&self, client: u64, db: u8) -> SlotSet {
+    pub(crate) fn renew(&self, client: u64, db: u8) -> SlotSet {
         let mut state = self.state();
         if let Some(databases) = state.databases.get_mut(&client) {
             databases.flushed &= !(1 << db);
@@ -262,14 +262,14 @@ impl Imports {
 
     /// Returns the slots that were taken from older connections since the last call. Their keys must be removed once no
     /// request that started before is in flight.
-    pub fn take_replaced(&self) -> SlotSet {
+    pub(crate) fn take_replaced(&self) -> SlotSet {
         std::mem::take(&mut self.state().replaced)
     }
 
     /// Admits the connections whose slots are free: not in `taken`, which are the slots that this node owns or has
     /// older keys of, and not copied by another connection. They may write after [`Imports::open`]. Returns whether all
     /// were admitted; the others must ask again.
-    pub fn admit(&self, taken: &SlotSet) -> bool {
+    pub(crate) fn admit(&self, taken: &SlotSet) -> bool {
         let mut state = self.state();
         let mut taken = taken.clone();
         taken.add(&state.all());
@@ -286,7 +286,7 @@ impl Imports {
     }
 
     /// Lets the admitted connections write. Their slots must be hidden by now.
-    pub fn open(&self) {
+    pub(crate) fn open(&self) {
         let mut state = self.state();
         let mut admitted = std::mem::take(&mut state.admitted);
         state.open.append(&mut admitted);
@@ -295,7 +295,7 @@ impl Imports {
     /// Ends the copying of slots that a table has assigned to this node. `taken` is the epoch in which their last owner
     /// lost them. Returns the slots whose keys must be removed. Complete slots remain recorded until
     /// [`Imports::settle`], because another table may take them before the node has served them.
-    pub fn close(&self, slots: Range<u16>, taken: Epoch) -> SlotSet {
+    pub(crate) fn close(&self, slots: Range<u16>, taken: Epoch) -> SlotSet {
         let mut state = self.state();
         let (mut given, mut whole) = (SlotSet::default(), SlotSet::default());
         given.insert(slots.clone());
@@ -318,7 +318,7 @@ impl Imports {
     }
 
     /// Records that the node serves slots, so their keys are its own.
-    pub fn settle(&self, slots: Range<u16>) {
+    pub(crate) fn settle(&self, slots: Range<u16>) {
         self.state().complete.set(slots, 0);
     }
 
@@ -366,7 +366,7 @@ impl Imports {
     }
 
     /// Returns whether slots were handed over that this node does not serve yet. Only it has their keys.
-    pub fn has_complete(&self) -> bool {
+    pub(crate) fn has_complete(&self) -> bool {
         self.state().complete.iter().any(|(_, epoch)| epoch > 0)
     }
 
@@ -382,7 +382,7 @@ impl Imports {
     }
 
     /// Returns the slots that may have keys which do not belong to this node yet.
-    pub fn slots(&self) -> SlotSet {
+    pub(crate) fn slots(&self) -> SlotSet {
         self.state().all()
     }
 }

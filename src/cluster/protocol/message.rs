@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// The role of a process in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Role {
+pub(crate) enum Role {
     /// Stores keys.
     Node,
     /// Routes requests to nodes.
@@ -17,41 +17,41 @@ pub enum Role {
 
 /// Sent by every member to every coordinator each [`crate::cluster::HEARTBEAT_MS`], and at once when something has changed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Heartbeat {
+pub(crate) struct Heartbeat {
     /// The sender.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// The sender's incarnation, which increases with every start of the process.
     #[serde(rename = "boot")]
-    pub incarnation: u64,
+    pub(crate) incarnation: u64,
     /// The number of the heartbeat within its incarnation, to recognise delayed ones.
-    pub beat: u64,
+    pub(crate) beat: u64,
     /// Node or coordinator.
-    pub role: Role,
+    pub(crate) role: Role,
     /// Where it listens for RESP, as `host:port`.
-    pub address: String,
+    pub(crate) address: String,
     /// Bytes of memory that the node offers; 0 for coordinators.
-    pub capacity: u64,
+    pub(crate) capacity: u64,
     /// When it was sent, by the sender's clock. The answer repeats it.
-    pub sent_ms: u64,
+    pub(crate) sent_ms: u64,
     /// The table that the sender uses. A node has given up all slots that this table takes from it: no requests for
     /// them are in flight.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The newest table that the sender has heard of.
-    pub seen: Epoch,
+    pub(crate) seen: Epoch,
     /// The node is still removing keys of lost slots, and should not get new ones yet.
-    pub sweeping: bool,
+    pub(crate) sweeping: bool,
     /// The sender wants to leave, after others have got its slots.
-    pub leaving: bool,
+    pub(crate) leaving: bool,
     /// The remaining time of a node's lease, by its own clock; 0 for coordinators. For display only.
     #[serde(default)]
-    pub lease_ms: u64,
+    pub(crate) lease_ms: u64,
     /// A node's progress with [`Grant::moves`]. `None` if it does not copy keys: its slots start empty at their next
     /// owners.
     #[serde(default)]
-    pub copied: Option<Box<Copied>>,
+    pub(crate) copied: Option<Box<Copied>>,
     /// The log of a coordinator that can be a voter.
     #[serde(default)]
-    pub voter: Option<Voter>,
+    pub(crate) voter: Option<Voter>,
 }
 
 impl Heartbeat {
@@ -76,20 +76,20 @@ impl Heartbeat {
 
 /// A node's progress in copying keys to the next owners of its slots.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Copied {
+pub(crate) struct Copied {
     /// Slots whose next owner has all keys, except for the latest changes.
-    pub slots: Vec<Move>,
+    pub(crate) slots: Vec<Move>,
     /// Increases while copying makes progress.
-    pub steps: u64,
+    pub(crate) steps: u64,
     /// The percentage of the keys that are copied. `None` if there is nothing to copy. For display only.
     #[serde(default)]
-    pub percent: Option<u8>,
+    pub(crate) percent: Option<u8>,
     /// Why slots cannot move: copying their keys fails repeatedly. For display only.
     #[serde(default)]
-    pub failure: Option<String>,
+    pub(crate) failure: Option<String>,
     /// How many slots have moved without their keys since the node was started. It is shown, nothing is decided by it.
     #[serde(default)]
-    pub lost: u32,
+    pub(crate) lost: u32,
 }
 
 impl Copied {
@@ -101,32 +101,32 @@ impl Copied {
 
 /// Slots that a node will lose.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Move {
+pub(crate) struct Move {
     /// The slots.
-    pub slots: Range<u16>,
+    pub(crate) slots: Range<u16>,
     /// Their next owner.
-    pub to: NodeId,
+    pub(crate) to: NodeId,
 }
 
 /// The authority's answer to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Grant {
+pub(crate) struct Grant {
     /// The incarnation that sent the heartbeat.
     #[serde(rename = "boot")]
-    pub incarnation: u64,
+    pub(crate) incarnation: u64,
     /// When the heartbeat was sent.
-    pub sent_ms: u64,
+    pub(crate) sent_ms: u64,
     /// How long after that time the node may serve its slots; 0 for coordinators.
-    pub lease_ms: u64,
+    pub(crate) lease_ms: u64,
     /// The current table.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The changes since the table of the heartbeat, if there are any.
-    pub update: Option<Update>,
+    pub(crate) update: Option<Update>,
     /// Members that have slots but are unavailable.
-    pub down: Vec<NodeId>,
+    pub(crate) down: Vec<NodeId>,
     /// The member, which asked to leave, may do so.
-    pub left: bool,
+    pub(crate) left: bool,
     /// Slots that the node will lose soon. It should copy their keys to the next owners.
     #[serde(default)]
-    pub moves: Vec<Move>,
+    pub(crate) moves: Vec<Move>,
 }

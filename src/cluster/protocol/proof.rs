@@ -163,14 +163,19 @@ impl Expected {
 }
 
 /// The node's end of an exchange, which waits for the coordinator's proof.
-pub struct Challenge(Terms);
+pub(crate) struct Challenge(Terms);
 
 impl Challenge {
     /// Handles a challenge.
     ///
     /// # Errors
     /// The challenge is invalid, or the system provides no random numbers. The error says which.
-    pub fn new(offered: &str, coordinator: &str, node: &str, theirs: &str) -> Result<Self, String> {
+    pub(crate) fn new(
+        offered: &str,
+        coordinator: &str,
+        node: &str,
+        theirs: &str,
+    ) -> Result<Self, String> {
         let Some(versions) = Versions::parse(offered) else {
             return Err(format!("'{offered}' is not a handshake version"));
         };
@@ -192,26 +197,21 @@ impl Challenge {
     }
 
     /// Returns the chosen version and the node's nonce.
-    pub fn answer(&self) -> (u16, &str) {
+    pub(crate) fn answer(&self) -> (u16, &str) {
         (self.0.version, &self.0.node_nonce)
     }
 
     /// Returns the name of the coordinator.
-    pub fn coordinator(&self) -> &str {
+    pub(crate) fn coordinator(&self) -> &str {
         &self.0.coordinator
     }
 
     /// Returns the name of the node that the coordinator wants.
-    pub fn node(&self) -> &str {
+    pub(crate) fn node(&self) -> &str {
         &self.0.node
     }
 
-    /// Verifies the coordinator's proof, which ends the exchange. Returns the node's own proof if it is correct.
-    pub fn prove(self, secret: &Secret, proof: &[u8]) -> Option<String> {
-        self.try_secret(secret, proof)
-    }
-
-    /// Does the same for one of several secrets that the coordinator may know.
+    /// Verifies the coordinator's proof of a secret. Returns the node's own proof if the coordinator's is correct.
     pub(crate) fn try_secret(&self, secret: &Secret, proof: &[u8]) -> Option<String> {
         let expected = Expected(secret.prove(End::Coordinator, &self.0));
         expected.is(proof).then(|| secret.prove(End::Node, &self.0))
@@ -251,7 +251,7 @@ mod tests {
         let (proof, expected) = asked.answered(ours, version, nonce).unwrap();
         let own = Secret::of(b"a listener that knows nothing").prove(End::Node, &challenge.0);
         assert!(!expected.is(own.as_bytes()) && !expected.is(proof.as_bytes()));
-        match challenge.prove(theirs, proof.as_bytes()) {
+        match challenge.try_secret(theirs, proof.as_bytes()) {
             Some(proof) => (true, expected.is(proof.as_bytes())),
             None => (false, false),
         }
@@ -292,11 +292,11 @@ mod tests {
         ];
         for terms in others {
             assert!(
-                Challenge(terms.clone()).prove(&secret, proof.as_bytes()).is_none(),
+                Challenge(terms.clone()).try_secret(&secret, proof.as_bytes()).is_none(),
                 "{terms:?}"
             );
         }
-        assert!(Challenge(terms).prove(&secret, proof.as_bytes()).is_some());
+        assert!(Challenge(terms).try_secret(&secret, proof.as_bytes()).is_some());
     }
 
     #[test]

@@ -22,61 +22,61 @@ use std::fmt;
 const NEXT: u16 = if cfg!(feature = "next-protocol") { 1 } else { 0 };
 
 /// Versions of the member protocol that this release supports.
-pub const MEMBER_PROTOCOL: Versions = Versions { lowest: 1, highest: 1 + NEXT };
+pub(crate) const MEMBER_PROTOCOL: Versions = Versions { lowest: 1, highest: 1 + NEXT };
 /// Versions of the link protocol that this release supports.
-pub const LINK_PROTOCOL: Versions = Versions { lowest: 1, highest: 1 + NEXT };
+pub(crate) const LINK_PROTOCOL: Versions = Versions { lowest: 1, highest: 1 + NEXT };
 
 /// The versions of a protocol that one end supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Versions {
+pub(crate) struct Versions {
     /// The lowest.
-    pub lowest: u16,
+    pub(crate) lowest: u16,
     /// The highest.
-    pub highest: u16,
+    pub(crate) highest: u16,
 }
 
 impl Versions {
     /// Returns the highest version that both ends support.
-    pub fn common(self, other: Versions) -> Option<u16> {
+    pub(crate) fn common(self, other: Versions) -> Option<u16> {
         let highest = self.highest.min(other.highest);
         (highest >= self.lowest.max(other.lowest)).then_some(highest)
     }
 
     /// Returns whether a version is supported.
-    pub fn contains(self, version: u16) -> bool {
+    pub(crate) fn contains(self, version: u16) -> bool {
         (self.lowest..=self.highest).contains(&version)
     }
 
     /// Returns the versions from the highest to the lowest.
-    pub fn descending(self) -> impl Iterator<Item = u16> {
+    pub(crate) fn descending(self) -> impl Iterator<Item = u16> {
         (self.lowest..=self.highest).rev()
     }
 
     /// Returns the text that is sent, for example `1-2`.
-    pub fn wire(self) -> String {
+    pub(crate) fn wire(self) -> String {
         format!("{}-{}", self.lowest, self.highest)
     }
 
     /// Parses this text, or a single version.
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (lowest, highest) = text.split_once('-').unwrap_or((text, text));
         Self::of(lowest.parse().ok()?, highest.parse().ok()?)
     }
 
     /// Returns a range if it is valid.
-    pub fn of(lowest: u16, highest: u16) -> Option<Self> {
+    pub(crate) fn of(lowest: u16, highest: u16) -> Option<Self> {
         (1..=highest).contains(&lowest).then_some(Versions { lowest, highest })
     }
 
     /// Explains that `other` has no version in common with these.
-    pub fn mismatch(self, protocol: &str, other: Versions) -> String {
+    pub(crate) fn mismatch(self, protocol: &str, other: Versions) -> String {
         format!(
             "speaks {protocol} protocol {other}, this server {self}: upgrade one step at a time"
         )
     }
 
     /// Extracts the versions of the other end from an explanation by [`Versions::mismatch`].
-    pub fn find(protocol: &str, text: &str) -> Option<Self> {
+    pub(crate) fn find(protocol: &str, text: &str) -> Option<Self> {
         let (_, rest) = text.split_once(&format!("speaks {protocol} protocol "))?;
         let (other, _) = rest.split_once(", this server ")?;
         let (lowest, highest) = other.split_once(" to ").unwrap_or((other, other));
@@ -96,24 +96,24 @@ impl fmt::Display for Versions {
 
 /// A process with the cluster's key that has no version of the member protocol in common with this one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Incompatible {
+pub(crate) struct Incompatible {
     /// The address where it was reached, or from which it connected.
-    pub address: String,
+    pub(crate) address: String,
     /// The versions that it supports.
-    pub versions: Versions,
+    pub(crate) versions: Versions,
     /// The versions that this server supports.
-    pub own: Versions,
+    pub(crate) own: Versions,
 }
 
 /// The versions used with other members, and which members were refused.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct NegotiatedVersions {
+pub(crate) struct NegotiatedVersions {
     /// The version of the member protocol for each connected member.
-    pub protocols: Vec<(NodeId, u16)>,
+    pub(crate) protocols: Vec<(NodeId, u16)>,
     /// Members without a common version.
-    pub incompatible: Vec<Incompatible>,
+    pub(crate) incompatible: Vec<Incompatible>,
     /// The addresses of members of other clusters that have the same key.
-    pub strangers: Vec<String>,
+    pub(crate) strangers: Vec<String>,
 }
 
 impl fmt::Display for Incompatible {

@@ -9,17 +9,17 @@ const ASKED_MS: u64 = 3000;
 
 /// The nodes that this member has asked to leave, and when.
 #[derive(Default)]
-pub struct Leavers(Vec<(NodeId, u64)>);
+pub(crate) struct Leavers(Vec<(NodeId, u64)>);
 
 impl Leavers {
     /// Records that a node was asked to leave.
-    pub fn add(&mut self, now_ms: u64, id: NodeId) {
+    pub(crate) fn add(&mut self, now_ms: u64, id: NodeId) {
         self.0.retain(|(other, _)| *other != id);
         self.0.push((id, now_ms));
     }
 
     /// Marks these nodes as leaving in a status that may be older than the requests.
-    pub fn mark(&mut self, now_ms: u64, status: &mut Status) {
+    pub(crate) fn mark(&mut self, now_ms: u64, status: &mut Status) {
         self.0.retain(|(_, asked_ms)| now_ms < asked_ms + ASKED_MS);
         for member in &mut status.members {
             if self.0.iter().any(|(id, _)| *id == member.id) {
@@ -32,7 +32,7 @@ impl Leavers {
     }
 
     /// Forgets the nodes that a new status shows as leaving, or does not show any more.
-    pub fn forget(&mut self, status: &Status) {
+    pub(crate) fn forget(&mut self, status: &Status) {
         self.0.retain(|(id, _)| {
             status.members.iter().any(|member| member.id == *id && !member.is_leaving)
         });

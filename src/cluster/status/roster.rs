@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The nodes that an authority has known.
 #[derive(Default)]
-pub struct Roster {
+pub(crate) struct Roster {
     /// The last known status of each node, and when it was last heard, by the authority's clock.
     nodes: BTreeMap<NodeId, (MemberStatus, u64)>,
     /// Members that are down, and whose address another one has had since. That one may be gone by now.

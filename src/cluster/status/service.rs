@@ -52,13 +52,13 @@ enum Cause {
 
 /// A node with slots that is up, although this coordinator cannot connect to it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Unreachable {
+pub(crate) struct Unreachable {
     /// Its identifier.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// The client address that it has announced.
-    pub address: String,
+    pub(crate) address: String,
     /// Why the last attempt to connect failed.
-    pub reason: Arc<str>,
+    pub(crate) reason: Arc<str>,
 }
 
 /// Why an address with which a member has started leads to no other member.
@@ -72,7 +72,7 @@ pub(crate) struct JoinFailure {
 
 /// Whether a member serves, as last determined by its membership.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Service {
+pub(crate) struct Service {
     is_serving: bool,
     /// When that last changed. Until the member serves for the first time: when it started.
     since_ms: u64,
@@ -92,7 +92,7 @@ pub struct Service {
 
 impl Service {
     /// Creates the state of a member that has just started.
-    pub fn starting(now_ms: u64) -> Self {
+    pub(crate) fn starting(now_ms: u64) -> Self {
         Service {
             is_serving: false,
             since_ms: now_ms,
@@ -108,7 +108,7 @@ impl Service {
     }
 
     /// Records when a node's lease ends.
-    pub fn note_lease(&mut self, now_ms: u64, lease_end_ms: u64) {
+    pub(crate) fn note_lease(&mut self, now_ms: u64, lease_end_ms: u64) {
         self.lease_end_ms = Some(lease_end_ms);
         let is_serving = now_ms < lease_end_ms;
         let cause = match self.heard_ms {
@@ -251,7 +251,7 @@ impl Service {
     }
 
     /// Returns the report for users and programs. `unix_s` is the time in seconds since 1970.
-    pub fn report(&self, now_ms: u64, unix_s: u64) -> ClusterReport {
+    pub(crate) fn report(&self, now_ms: u64, unix_s: u64) -> ClusterReport {
         let silent_ms = self.heard_ms.map(|heard_ms| now_ms.saturating_sub(heard_ms));
         ClusterReport {
             serving: self.is_serving,
@@ -284,7 +284,7 @@ fn clock(unix_s: u64) -> String {
 
 /// A change for the log.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Change {
+pub(crate) enum Change {
     /// The member has stopped serving, or has not begun to.
     Stopped,
     /// It serves again, after this many milliseconds.
@@ -304,21 +304,21 @@ struct Sighting {
 }
 
 /// The facts from which a coordinator determines whether it serves.
-pub struct Situation {
+pub(crate) struct Situation {
     /// The nodes with slots, and whether each is known to be down.
-    pub owners: Vec<(NodeId, bool)>,
+    pub(crate) owners: Vec<(NodeId, bool)>,
     /// Whether the cluster has nodes, even if all are down.
-    pub has_nodes: bool,
+    pub(crate) has_nodes: bool,
     /// Whether this is an authority that has stopped deciding.
-    pub refuses: bool,
+    pub(crate) refuses: bool,
     /// When the authority begins to grant leases.
-    pub starts_ms: u64,
+    pub(crate) starts_ms: u64,
     /// The nodes that are unreachable now.
-    pub unreachable: Vec<Unreachable>,
+    pub(crate) unreachable: Vec<Unreachable>,
 }
 
 /// Monitors whether a member serves. All times are by its own clock.
-pub struct Monitor {
+pub(crate) struct Monitor {
     started_ms: u64,
     checked_ms: u64,
     has_news: bool,
@@ -333,7 +333,7 @@ pub struct Monitor {
 
 impl Monitor {
     /// Creates the monitor of a member that has just started.
-    pub fn new(now_ms: u64) -> Self {
+    pub(crate) fn new(now_ms: u64) -> Self {
         Monitor {
             started_ms: now_ms,
             checked_ms: now_ms,
@@ -347,17 +347,17 @@ impl Monitor {
     }
 
     /// Returns whether the member serves.
-    pub fn service(&self) -> &Service {
+    pub(crate) fn service(&self) -> &Service {
         &self.service
     }
 
     /// Records that the situation for [`Monitor::check`] may have changed.
-    pub fn note_news(&mut self) {
+    pub(crate) fn note_news(&mut self) {
         self.has_news = true;
     }
 
     /// Records that the authority has answered a heartbeat with a grant, and its address.
-    pub fn granted(&mut self, now_ms: u64, id: NodeId, address: &str) {
+    pub(crate) fn granted(&mut self, now_ms: u64, id: NodeId, address: &str) {
         self.authority = Some(id);
         self.service.granted_ms = Some(now_ms);
         self.service.heard_ms = Some(now_ms);
@@ -372,14 +372,14 @@ impl Monitor {
     }
 
     /// Records any answer of a member.
-    pub fn answered(&mut self, now_ms: u64, id: NodeId) {
+    pub(crate) fn answered(&mut self, now_ms: u64, id: NodeId) {
         if self.authority == Some(id) {
             self.service.heard_ms = Some(now_ms);
         }
     }
 
     /// Records a member's heartbeat.
-    pub fn sighted(&mut self, now_ms: u64, heartbeat: &Heartbeat) {
+    pub(crate) fn sighted(&mut self, now_ms: u64, heartbeat: &Heartbeat) {
         if self.sightings.len() >= PEERS_MAX {
             let is_old = |sighting: &Sighting| now_ms >= sighting.heard_ms + FORGET_MS;
             self.sightings.retain(|_, sighting| !is_old(sighting));
@@ -392,7 +392,7 @@ impl Monitor {
     }
 
     /// Records that a member's connection is closed.
-    pub fn closed(&mut self, id: NodeId) {
+    pub(crate) fn closed(&mut self, id: NodeId) {
         if let Some(sighting) = self.sightings.get_mut(&id) {
             sighting.is_connected = false;
         }
@@ -413,7 +413,7 @@ impl Monitor {
     }
 
     /// Checks whether a node serves. Its lease lasts until `lease_end_ms`.
-    pub fn check_as_node(&mut self, now_ms: u64, lease_end_ms: u64) -> Option<Change> {
+    pub(crate) fn check_as_node(&mut self, now_ms: u64, lease_end_ms: u64) -> Option<Change> {
         self.catch_up(now_ms);
         let before = (self.service.is_serving, self.service.since_ms);
         self.service.note_lease(now_ms, lease_end_ms);
@@ -421,7 +421,11 @@ impl Monitor {
     }
 
     /// Checks whether a coordinator serves. Determines the situation only if a check is due.
-    pub fn check(&mut self, now_ms: u64, situation: impl FnOnce() -> Situation) -> Option<Change> {
+    pub(crate) fn check(
+        &mut self,
+        now_ms: u64,
+        situation: impl FnOnce() -> Situation,
+    ) -> Option<Change> {
         if !std::mem::take(&mut self.has_news) && now_ms < self.checked_ms + CHECK_INTERVAL_MS {
             return None;
         }
@@ -507,7 +511,7 @@ impl Monitor {
     }
 
     /// Updates an old status from the authority with what this member has heard itself since.
-    pub fn amend(&self, now_ms: u64, own: NodeId, status: &mut Status) {
+    pub(crate) fn amend(&self, now_ms: u64, own: NodeId, status: &mut Status) {
         for member in &mut status.members {
             if member.id == own {
                 (member.state, member.heard_ms) = (MemberState::Up, Some(0));

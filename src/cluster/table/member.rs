@@ -5,18 +5,18 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The number of a table, greater than all before. 0 is the empty table with which every member starts.
-pub type Epoch = u64;
+pub(crate) type Epoch = u64;
 
 /// The permanent identifier of a process in the cluster: 160 bits, written as 40 hexadecimal digits as in Redis
 /// Cluster.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct NodeId(pub [u8; 20]);
+pub(crate) struct NodeId(pub(crate) [u8; 20]);
 
 impl NodeId {
     /// Returns whether a user means this member, which has this address, by a name: its address or the beginning of its
     /// id.
-    pub fn is_meant(self, address: &str, name: &str) -> bool {
+    pub(crate) fn is_meant(self, address: &str, name: &str) -> bool {
         let is_id = || self.to_string().starts_with(&name.to_ascii_lowercase());
         !name.is_empty() && (address.eq_ignore_ascii_case(name) || is_id())
     }
@@ -66,19 +66,19 @@ impl From<NodeId> for String {
 
 /// A node that can own slots.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Member {
+pub(crate) struct Member {
     /// Its identifier.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// Where it listens for RESP, as `host:port`.
-    pub address: String,
+    pub(crate) address: String,
     /// Bytes of memory. Its share of the slots is proportional to this.
-    pub capacity: u64,
+    pub(crate) capacity: u64,
 }
 
 impl Member {
     /// Returns the host of its address, for IPv6 without brackets, and the port, as clients of Redis Cluster expect
     /// them.
-    pub fn host_and_port(&self) -> (&str, u16) {
+    pub(crate) fn host_and_port(&self) -> (&str, u16) {
         let (host, port) = self.address.rsplit_once(':').unwrap_or((&self.address, "0"));
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         (bare.unwrap_or(host), port.parse().unwrap_or(0))

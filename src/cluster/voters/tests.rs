@@ -45,6 +45,16 @@ fn without(numbers: &[u8]) -> PendingOrders {
     PendingOrders { removed, ..PendingOrders::default() }
 }
 
+/// The next change if nothing speaks for other voters.
+fn next_change(
+    own: VoterId,
+    raft_members: &[RaftMember],
+    candidates: &[Candidate],
+    pending: &PendingOrders,
+) -> Option<Change> {
+    super::next_change(own, raft_members, candidates, pending, || None)
+}
+
 /// The next change that leader 1 makes to voters with these numbers.
 fn next(voters: &[u8], candidates: &[Candidate]) -> Option<Change> {
     let raft_members: Vec<RaftMember> = voters.iter().map(|&number| raft_member(number)).collect();

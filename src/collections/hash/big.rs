@@ -9,7 +9,7 @@ use crate::short;
 
 /// A large hash.
 #[derive(Clone)]
-pub struct BigHash {
+pub(crate) struct BigHash {
     pub(super) fields: Buckets<Fields>,
     pub(super) flags: u8,
 }
@@ -24,13 +24,13 @@ pub(super) struct Fields {
 
 impl BigHash {
     /// Returns the number of bytes allocated on the heap.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         let deadlines = self.fields.records().deadlines.as_ref().map_or(0, Deadlines::heap_bytes);
         allocated(size_of::<Self>()) + self.fields.heap_bytes() + deadlines
     }
 
     /// Frees a part of the hash, in 0.1 ms at most. Returns whether there is more. The hash is unusable afterwards.
-    pub fn free_slice(&mut self) -> bool {
+    pub(crate) fn free_slice(&mut self) -> bool {
         let deadlines = &mut self.fields.records_mut().deadlines;
         deadlines.as_mut().is_some_and(Deadlines::free_slice) || self.fields.free_slice()
     }

@@ -13,13 +13,13 @@ const TIME_BYTES: usize = 9;
 
 /// A field of a hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Entry<'a> {
+pub(crate) struct Entry<'a> {
     /// Its name.
-    pub field: &'a [u8],
+    pub(crate) field: &'a [u8],
     /// Its value.
-    pub value: &'a [u8],
+    pub(crate) value: &'a [u8],
     /// When it expires, in milliseconds since 1970.
-    pub expires_at: Option<u64>,
+    pub(crate) expires_at: Option<u64>,
 }
 
 impl Entry<'_> {

@@ -106,7 +106,7 @@ proptest! {
                 }
                 Step::ExpireDue(most) => {
                     let due = model.values().filter(|(_, time)| is_due(*time, now)).count();
-                    prop_assert_eq!(hash.expire_due(now, most), due.min(most));
+                    prop_assert_eq!(hash.expire_due(now, most, |_| {}), due.min(most));
                     model.retain(|field, _| hash.as_ref().contains(field, 0));
                     prop_assert_eq!(due - due.min(most), model.values().filter(|(_, time)| is_due(*time, now)).count());
                 }
@@ -177,7 +177,7 @@ fn a_large_hash_drops_its_deadlines_with_the_last_one() {
         assert!(hash.set_expiry(&text(number, 0), Some(u64::from(number / 2)), 0));
     }
     assert!(bytes(&hash) > before + 9 * 20_000);
-    assert_eq!(hash.expire_due(4999, 3000), 3000);
+    assert_eq!(hash.expire_due(4999, 3000, |_| {}), 3000);
     assert_eq!(hash.as_ref().next_expiry(), Some(1500));
     for number in 0..20_000 {
         hash.set_expiry(&text(number, 0), None, 0);
@@ -200,7 +200,7 @@ fn the_fields_that_expire_are_named() {
         }
         let mut names = Vec::new();
         for count in [7, 3, 0] {
-            assert_eq!(hash.expire_due_with(10, 7, |name| names.push(name.to_vec())), count);
+            assert_eq!(hash.expire_due(10, 7, |name| names.push(name.to_vec())), count);
             assert_eq!(hash.as_ref().len() + names.len(), usize::from(len));
         }
         names.sort();

@@ -3,8 +3,6 @@
 use super::*;
 use crate::collections::Object;
 use crate::collections::samples::{KINDS, add, change, contents, filled};
-use crate::collections::tree::{Layout, Tree};
-use std::panic::{RefUnwindSafe, UnwindSafe};
 
 /// Returns the bytes of pages, segments and runs that `run` copies.
 fn copied(run: impl FnOnce()) -> usize {
@@ -68,17 +66,3 @@ fn a_page_counts_its_memory_at_every_size() {
     }
     assert_eq!(size_of::<Page>(), size_of::<Vec<u8>>());
 }
-
-/// Sharing takes no auto trait away.
-const _: () = {
-    const fn _all<T: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe>() {}
-    _all::<Object>();
-
-    fn _send<L: Layout<Key: Send + UnwindSafe>>(tree: Tree<L>) -> impl Send + Unpin + UnwindSafe {
-        tree
-    }
-
-    fn _sync<L: Layout<Key: Sync + RefUnwindSafe>>(tree: Tree<L>) -> impl Sync + RefUnwindSafe {
-        tree
-    }
-};

@@ -28,15 +28,15 @@ const FLAGS: u32 = 3;
 const BYTES_MAX: usize = 64 * 1024;
 
 /// Alternating names and values that are to be written.
-pub trait Fields<'a>: ExactSizeIterator<Item = &'a [u8]> + Clone {}
+pub(crate) trait Fields<'a>: ExactSizeIterator<Item = &'a [u8]> + Clone {}
 
 impl<'a, T: ExactSizeIterator<Item = &'a [u8]> + Clone> Fields<'a> for T {}
 
 /// An entry: its id, and its fields, which are not copied.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry<'a> {
+pub(crate) struct Entry<'a> {
     /// The id.
-    pub id: Id,
+    pub(crate) id: Id,
     /// The names, if they are not among `rest`.
     names: Option<&'a [u8]>,
     rest: &'a [u8],
@@ -45,17 +45,12 @@ pub struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     /// Returns the number of fields.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// Returns whether there are no fields; never the case in a stream.
-    pub fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
     /// Returns the names and values.
-    pub fn fields(&self) -> impl Iterator<Item = (&'a [u8], Value<'a>)> + Clone + use<'a> {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&'a [u8], Value<'a>)> + Clone + use<'a> {
         let (mut names, mut rest) = (self.names, self.rest);
         std::iter::from_fn(move || {
             let from = names.as_mut().unwrap_or(&mut rest);

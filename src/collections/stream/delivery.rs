@@ -5,7 +5,7 @@ use super::group::{Consumer, Group, Reclaimed};
 use super::{Entry, Id, Log};
 
 /// A mutable reference to a group.
-pub struct GroupMut<'a> {
+pub(crate) struct GroupMut<'a> {
     pub(super) group: &'a mut Group,
     pub(super) log: &'a Log,
     /// Memory of all groups.
@@ -16,28 +16,28 @@ pub struct GroupMut<'a> {
 
 /// How entries are claimed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Claim {
+pub(crate) struct Claim {
     /// Only those that were delivered at least this many milliseconds ago.
-    pub min_idle: u64,
+    pub(crate) min_idle: u64,
     /// The delivery time to set, instead of the current time.
-    pub time: Option<u64>,
+    pub(crate) time: Option<u64>,
     /// The delivery count to set, instead of incrementing it.
-    pub count: Option<u64>,
+    pub(crate) count: Option<u64>,
     /// Keep the delivery count.
-    pub same_count: bool,
+    pub(crate) same_count: bool,
     /// Also those that are not pending.
-    pub force: bool,
+    pub(crate) force: bool,
 }
 
 /// The result of XAUTOCLAIM.
 #[derive(Clone, Debug, Default)]
-pub struct Claimed<'a> {
+pub(crate) struct Claimed<'a> {
     /// Where to continue; 0-0 at the end.
-    pub next: Id,
+    pub(crate) next: Id,
     /// The entries that now belong to the consumer.
-    pub entries: Vec<Entry<'a>>,
+    pub(crate) entries: Vec<Entry<'a>>,
     /// Pending entries that were deleted from the stream, and are no longer pending.
-    pub deleted: Vec<Id>,
+    pub(crate) deleted: Vec<Id>,
 }
 
 /// Increments a delivery count. Clients read counts as signed, so the greatest one stays.
@@ -47,24 +47,24 @@ fn once_more(count: u64) -> u64 {
 
 impl<'a> GroupMut<'a> {
     /// Sets the last id that counts as delivered, and how many entries were read until then, if that is known.
-    pub fn set_id(&mut self, last: Id, read: Option<i64>) {
+    pub(crate) fn set_id(&mut self, last: Id, read: Option<i64>) {
         (self.group.last, self.group.read) = (last, read);
     }
 
     /// Sets the last id that counts as delivered, if it is greater than the current one.
-    pub fn raise_id(&mut self, last: Id) {
+    pub(crate) fn raise_id(&mut self, last: Id) {
         self.group.last = self.group.last.max(last);
     }
 
     /// Adds a consumer that sent a request and was given an entry at these times. Returns whether it is new.
-    pub fn add_consumer(&mut self, name: &[u8], seen: u64, active: Option<u64>) -> bool {
+    pub(crate) fn add_consumer(&mut self, name: &[u8], seen: u64, active: Option<u64>) -> bool {
         let consumer = Consumer { seen, active, ..Consumer::default() };
         self.group.consumers.add(name, consumer, self.heap).is_some()
     }
 
     /// Makes an entry pending for a consumer, with this delivery time and count. Returns false if the entry is already
     /// pending, or there is no such consumer.
-    pub fn assign(&mut self, consumer: &[u8], id: Id, time: u64, count: u64) -> bool {
+    pub(crate) fn assign(&mut self, consumer: &[u8], id: Id, time: u64, count: u64) -> bool {
         let found = self.group.consumers.find(consumer);
         let Some(consumer) = found.filter(|_| self.group.pending.get(id).is_none()) else {
             return false;
@@ -126,7 +126,7 @@ impl<'a> GroupMut<'a> {
     }
 
     /// Removes a consumer with its pending entries, and returns how many it had; `None` if there is no such consumer.
-    pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
+    pub(crate) fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let number = self.group.consumers.find(name)?;
         let consumer = self.group.consumers.remove(name, self.heap)?;
         let count = consumer.pending.len();
@@ -165,18 +165,18 @@ impl<'a> GroupMut<'a> {
     }
 
     /// Acknowledges an entry. Returns whether it was pending.
-    pub fn acknowledge(&mut self, id: Id) -> bool {
+    pub(crate) fn acknowledge(&mut self, id: Id) -> bool {
         self.group.acknowledge(id, self.heap)
     }
 
     /// Notes that a consumer has sent a request, whatever it gets. It is created if needed.
-    pub fn see(&mut self, consumer: &[u8], now: u64) {
+    pub(crate) fn see(&mut self, consumer: &[u8], now: u64) {
         self.consumer(consumer, now, false);
     }
 
     /// Delivers entries that the group has not read yet, `count` at most. With `acknowledged` they do not become
     /// pending.
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         consumer: &[u8],
         count: usize,
@@ -205,7 +205,7 @@ impl<'a> GroupMut<'a> {
 
     /// Delivers a consumer's pending entries from `start` on once more, `count` at most. Entries that were deleted from
     /// the stream are returned as ids only.
-    pub fn read_again(
+    pub(crate) fn read_again(
         &mut self,
         consumer: &[u8],
         start: Id,
@@ -227,7 +227,7 @@ impl<'a> GroupMut<'a> {
     }
 
     /// Transfers entries to a consumer, which is created if needed. Deleted entries cease to be pending.
-    pub fn claim(
+    pub(crate) fn claim(
         &mut self,
         consumer: &[u8],
         ids: impl Iterator<Item = Id>,
@@ -258,7 +258,7 @@ impl<'a> GroupMut<'a> {
     }
 
     /// Transfers pending entries from `start` on: at most `count`, including deleted ones, out of ten times as many.
-    pub fn claim_from(
+    pub(crate) fn claim_from(
         &mut self,
         consumer: &[u8],
         start: Id,

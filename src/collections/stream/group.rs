@@ -93,7 +93,7 @@ pub(crate) struct Reclaimed<'a> {
 
 /// A reference to a group.
 #[derive(Clone, Copy)]
-pub struct GroupRef<'a> {
+pub(crate) struct GroupRef<'a> {
     pub(super) name: &'a [u8],
     pub(super) group: &'a Group,
     pub(super) log: &'a Log,
@@ -101,48 +101,48 @@ pub struct GroupRef<'a> {
 
 /// A consumer, for XINFO.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ConsumerInfo<'a> {
+pub(crate) struct ConsumerInfo<'a> {
     /// Its name.
-    pub name: &'a [u8],
+    pub(crate) name: &'a [u8],
     /// When it last sent a request.
-    pub seen: u64,
+    pub(crate) seen: u64,
     /// When it was last given an entry.
-    pub active: Option<u64>,
+    pub(crate) active: Option<u64>,
     /// How many entries it has not acknowledged.
-    pub pending: usize,
+    pub(crate) pending: usize,
 }
 
 /// An entry that was delivered and not acknowledged. It may be deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Pending<'a> {
+pub(crate) struct Pending<'a> {
     /// Its id.
-    pub id: Id,
+    pub(crate) id: Id,
     /// The name of the consumer it belongs to; empty if it is released.
-    pub consumer: &'a [u8],
+    pub(crate) consumer: &'a [u8],
     /// When it was delivered last; 0 if it is released.
-    pub time: u64,
+    pub(crate) time: u64,
     /// How often it was delivered.
-    pub count: u64,
+    pub(crate) count: u64,
 }
 
 impl<'a> GroupRef<'a> {
     /// Returns its name.
-    pub fn name(&self) -> &'a [u8] {
+    pub(crate) fn name(&self) -> &'a [u8] {
         self.name
     }
 
     /// Returns the last id that was delivered.
-    pub fn last_id(&self) -> Id {
+    pub(crate) fn last_id(&self) -> Id {
         self.group.last
     }
 
     /// Returns how many entries were read, deleted ones included, if that is known.
-    pub fn entries_read(&self) -> Option<i64> {
+    pub(crate) fn entries_read(&self) -> Option<i64> {
         self.group.read
     }
 
     /// Returns how many entries are still to be delivered, if that is known.
-    pub fn lag(&self) -> Option<i64> {
+    pub(crate) fn lag(&self) -> Option<i64> {
         let (last, first, added) = (self.group.last, self.log.first_id(), self.log.added());
         if self.log.is_empty() || added == 0 {
             return Some(0);
@@ -156,17 +156,17 @@ impl<'a> GroupRef<'a> {
     }
 
     /// Returns the number of pending entries.
-    pub fn pending_len(&self) -> usize {
+    pub(crate) fn pending_len(&self) -> usize {
         self.group.pending.len()
     }
 
     /// Returns the first and the last pending entry.
-    pub fn pending_ends(&self) -> Option<(Id, Id)> {
+    pub(crate) fn pending_ends(&self) -> Option<(Id, Id)> {
         Some((self.group.pending.first()?.0, self.group.pending.last()?.0))
     }
 
     /// Returns the pending entries from `start` on, in order.
-    pub fn pending(&self, start: Id) -> impl Iterator<Item = Pending<'a>> + use<'a> {
+    pub(crate) fn pending(&self, start: Id) -> impl Iterator<Item = Pending<'a>> + use<'a> {
         let group = self.group;
         group.pending.since(start).filter_map(|(id, delivery)| {
             let consumer = match delivery.is_released() {
@@ -209,7 +209,7 @@ impl<'a> GroupRef<'a> {
     }
 
     /// Returns the pending entries of a consumer from `start` on, in order; none if there is no such consumer.
-    pub fn pending_of(
+    pub(crate) fn pending_of(
         &self,
         consumer: &[u8],
         start: Id,
@@ -226,7 +226,7 @@ impl<'a> GroupRef<'a> {
     }
 
     /// Returns the consumers in the order of their names.
-    pub fn consumers(&self) -> impl Iterator<Item = ConsumerInfo<'a>> + Clone + use<'a> {
+    pub(crate) fn consumers(&self) -> impl Iterator<Item = ConsumerInfo<'a>> + Clone + use<'a> {
         self.consumers_from(0)
     }
 
@@ -244,7 +244,7 @@ impl<'a> GroupRef<'a> {
     }
 
     /// Returns the number of consumers.
-    pub fn consumers_len(&self) -> usize {
+    pub(crate) fn consumers_len(&self) -> usize {
         self.group.consumers.len()
     }
 }

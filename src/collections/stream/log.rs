@@ -9,7 +9,7 @@ use crate::collections::relocate::{Cursor, Relocate};
 const ENTRY_MAX: usize = 1 << 30;
 /// The id that an entry is to get.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NewId {
+pub(crate) enum NewId {
     /// `*`: the current time.
     Now,
     /// `ms-*`: the next one of this time.
@@ -20,7 +20,7 @@ pub enum NewId {
 
 /// Why an entry was not added.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NotAdded {
+pub(crate) enum NotAdded {
     /// The greatest possible id has been used.
     Exhausted,
     /// The id is not greater than the last one.
@@ -31,7 +31,7 @@ pub enum NotAdded {
 
 /// Why the last id was not set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NotSet {
+pub(crate) enum NotSet {
     /// The last id is less than that of a deleted entry.
     BelowDeleted,
     /// The last id is less than that of an existing entry.
@@ -42,16 +42,16 @@ pub enum NotSet {
 
 /// When to begin a new block of entries. Trimming with `~` removes whole blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BlockLimits {
+pub(crate) struct BlockLimits {
     /// Maximum number of entries; 0 for no limit.
-    pub entries: usize,
+    pub(crate) entries: usize,
     /// Maximum number of bytes; 0 for no limit.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 /// What trimming leaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Keep {
+pub(crate) enum Keep {
     /// The last entries, up to this number.
     Last(u64),
     /// The entries from this id on.
@@ -60,7 +60,7 @@ pub enum Keep {
 
 /// The entries of a stream, with counters that include deleted ones.
 #[derive(Clone, Default)]
-pub struct Log {
+pub(crate) struct Log {
     /// The blocks by the id of their first entry. No block is empty.
     blocks: Runs<Id, Block>,
     len: usize,
@@ -74,37 +74,37 @@ pub struct Log {
 
 impl Log {
     /// Returns the number of entries.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns whether there are no entries.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the id of the first entry; 0-0 if there is none.
-    pub fn first_id(&self) -> Id {
+    pub(crate) fn first_id(&self) -> Id {
         self.first
     }
 
     /// Returns the last id that was used, even if its entry is deleted.
-    pub fn last_id(&self) -> Id {
+    pub(crate) fn last_id(&self) -> Id {
         self.last
     }
 
     /// Returns the greatest id that was deleted individually, not by trimming; 0-0 if there is none.
-    pub fn max_deleted_id(&self) -> Id {
+    pub(crate) fn max_deleted_id(&self) -> Id {
         self.max_deleted
     }
 
     /// Returns how many entries were ever added.
-    pub fn added(&self) -> i64 {
+    pub(crate) fn added(&self) -> i64 {
         self.added
     }
 
     /// Returns the number of blocks: the keys of the radix tree, in Redis.
-    pub fn blocks(&self) -> usize {
+    pub(crate) fn blocks(&self) -> usize {
         self.blocks.len()
     }
 
@@ -114,7 +114,7 @@ impl Log {
     }
 
     /// Adds an entry and returns its id. `fields` are alternating names and values.
-    pub fn add<'a>(
+    pub(crate) fn add<'a>(
         &mut self,
         id: NewId,
         fields: impl Fields<'a>,
@@ -159,14 +159,14 @@ impl Log {
     }
 
     /// Returns the entries from `start` to `end`, both included.
-    pub fn range(&self, start: Id, end: Id) -> impl Iterator<Item = Entry<'_>> + Clone {
+    pub(crate) fn range(&self, start: Id, end: Id) -> impl Iterator<Item = Entry<'_>> + Clone {
         let blocks = self.blocks.since(start);
         let entries = blocks.flat_map(move |(first, block)| block.entries(*first, start));
         entries.take_while(move |entry| entry.id <= end)
     }
 
     /// Returns the entries from `end` down to `start`, both included.
-    pub fn range_back(&self, start: Id, end: Id) -> impl Iterator<Item = Entry<'_>> + Clone {
+    pub(crate) fn range_back(&self, start: Id, end: Id) -> impl Iterator<Item = Entry<'_>> + Clone {
         self.blocks.back_from(end).take_while(move |(_, block)| block.last() >= start).flat_map(
             move |(first, block)| {
                 // Entries can only be decoded forwards.
@@ -177,12 +177,12 @@ impl Log {
     }
 
     /// Returns the entry with this id.
-    pub fn get(&self, id: Id) -> Option<Entry<'_>> {
+    pub(crate) fn get(&self, id: Id) -> Option<Entry<'_>> {
         self.range(id, id).next()
     }
 
     /// Deletes an entry. Returns whether it existed.
-    pub fn delete(&mut self, id: Id) -> bool {
+    pub(crate) fn delete(&mut self, id: Id) -> bool {
         let Some((first, block)) = self.blocks.floor_mut(id) else { return false };
         let before = block.heap_bytes();
         if !block.delete(first, id) {
@@ -202,7 +202,7 @@ impl Log {
 
     /// Deletes entries from the front. With `about`, deletes only whole blocks, of at most this many entries in total;
     /// 0 for no limit. Returns the deleted entries: their number, and what is to be freed.
-    pub fn trim(&mut self, keep: Keep, about: Option<u64>) -> Self {
+    pub(crate) fn trim(&mut self, keep: Keep, about: Option<u64>) -> Self {
         let mut trimmed = self.cut_blocks(keep, about);
         while about.is_none()
             && let Some((first, block)) = self.blocks.first_mut()
@@ -318,7 +318,7 @@ impl Log {
     }
 
     /// Implements XSETID: sets the last id, and the other values if given.
-    pub fn set_last(
+    pub(crate) fn set_last(
         &mut self,
         id: Id,
         added: Option<i64>,
@@ -340,7 +340,7 @@ impl Log {
     }
 
     /// Returns how many entries had been added up to the one with this id, if that is known.
-    pub fn added_until(&self, id: Id) -> Option<i64> {
+    pub(crate) fn added_until(&self, id: Id) -> Option<i64> {
         if self.added == 0 {
             return Some(0);
         }

@@ -16,7 +16,7 @@ const DIGITS: usize = 20;
 
 /// A value, which dereferences to its bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Value<'a>(Form<'a>);
+pub(crate) struct Value<'a>(Form<'a>);
 
 #[derive(Clone, Copy, Debug)]
 enum Form<'a> {

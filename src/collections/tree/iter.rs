@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::{Layout, Tree, node};
 
 /// The bytes of pages, from a record on.
-pub struct Pages<'a, L: Layout> {
+pub(crate) struct Pages<'a, L: Layout> {
     tree: &'a Tree<L>,
     rank: usize,
 }
@@ -28,46 +28,8 @@ impl<'a, L: Layout> Iterator for Pages<'a, L> {
     }
 }
 
-/// Records in order.
-pub struct Iter<'a, L: Layout> {
-    pages: Pages<'a, L>,
-    /// The rest of the current page.
-    rest: &'a [u8],
-    /// Number of remaining records.
-    left: usize,
-}
-
-impl<'a, L: Layout> Iter<'a, L> {
-    pub(super) fn new(tree: &'a Tree<L>, ranks: Range<usize>) -> Self {
-        let left = ranks.end.min(tree.len).saturating_sub(ranks.start);
-        Self { pages: Pages::new(tree, ranks.start), rest: &[], left }
-    }
-}
-
-impl<'a, L: Layout> Iterator for Iter<'a, L> {
-    type Item = &'a [u8];
-
-    #[inline]
-    fn next(&mut self) -> Option<&'a [u8]> {
-        self.left = self.left.checked_sub(1)?;
-        if self.rest.is_empty() {
-            self.rest = self.pages.next()?;
-        }
-        let (record, rest) = node::first::<L>(self.rest)?;
-        self.rest = rest;
-        Some(record)
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
-    }
-}
-
-impl<L: Layout> FusedIterator for Iter<'_, L> {}
-impl<L: Layout> ExactSizeIterator for Iter<'_, L> {}
-
 /// Records, the last one first.
-pub struct Backwards<'a, L: Layout> {
+pub(crate) struct Backwards<'a, L: Layout> {
     tree: &'a Tree<L>,
     ranks: Range<usize>,
     page: &'a [u8],

@@ -70,7 +70,7 @@ fn check(tree: &Tree<Tiny>, model: &[Vec<u8>]) {
     assert!(height == 0 || tree.root.len() > 1);
     assert_eq!(tree.heap_bytes(), node::heap_bytes(&tree.root));
     assert_eq!(tree.len(), model.len());
-    assert!(tree.iter(0..usize::MAX).map(element).eq(model));
+    assert!(records(&tree, 0..usize::MAX).map(element).eq(model));
 }
 
 #[derive(Clone, Debug)]
@@ -174,7 +174,7 @@ fn run(tree: &mut Tree<Tiny>, model: &mut Vec<Vec<u8>>, step: Step) {
         }
         Step::Read(from, to) => {
             let range = range(from, to);
-            assert!(tree.iter(range.clone()).map(element).eq(&model[range.clone()]));
+            assert!(records(&tree, range.clone()).map(element).eq(&model[range.clone()]));
             assert!(
                 tree.iter_back(range.clone()).map(element).eq(model[range.clone()].iter().rev())
             );
@@ -278,7 +278,7 @@ fn nothing_happens_to_an_empty_tree() {
     assert!(tree.is_empty() && !tree.free_slice() && tree.get(0).is_none());
     assert!(tree.find([0; 2], |_| Ordering::Equal).is_err());
     tree.remove_range(0..5);
-    assert!(tree.cut(3..7).is_empty() && tree.iter(2..9).next().is_none());
+    assert!(tree.cut(3..7).is_empty() && records(&tree, 2..9).next().is_none());
     assert_eq!(tree.iter_back(0..usize::MAX).len(), 0);
 }
 
@@ -300,4 +300,19 @@ fn sequences_leave_full_pages() {
     }
     assert!(fill(&trees[0]) > 98 && fill(&trees[1]) > 98);
     assert!(fill(&trees[2]) > 70 && fill(&trees[3]) > 70);
+}
+
+/// Returns the records of a range of ranks, in order.
+fn records<L: Layout>(
+    tree: &Tree<L>,
+    ranks: std::ops::Range<usize>,
+) -> impl Iterator<Item = &[u8]> {
+    let of_page = |mut rest| {
+        std::iter::from_fn(move || {
+            let record;
+            (record, rest) = node::first::<L>(rest)?;
+            Some(record)
+        })
+    };
+    iter::Pages::new(tree, ranks.start).flat_map(of_page).take(ranks.len())
 }

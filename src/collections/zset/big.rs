@@ -78,7 +78,7 @@ enum Ties {
 
 /// A large sorted set.
 #[derive(Clone)]
-pub struct BigZset {
+pub(crate) struct BigZset {
     pub(super) tree: Tree<Sorted>,
     pub(super) index: Index,
     /// Members that were removed from the tree, but not yet from the index.
@@ -102,13 +102,13 @@ impl BigZset {
     }
 
     /// Returns the number of bytes allocated on the heap, itself and removed members included.
-    pub fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         let live = self.tree.heap_bytes() + self.index.heap_bytes();
         allocated(size_of::<Self>()) + live + self.removed.heap_bytes()
     }
 
     /// Frees a part, in 0.1 ms at most. Returns whether there is more. The set is unusable afterwards.
-    pub fn free_slice(&mut self) -> bool {
+    pub(crate) fn free_slice(&mut self) -> bool {
         self.index.free_slice() || self.tree.free_slice() || self.removed.free_slice()
     }
 

@@ -4,16 +4,16 @@ use super::super::double;
 
 /// An end of a range of scores.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct ScoreEnd {
+pub(crate) struct ScoreEnd {
     /// The score.
-    pub score: f64,
+    pub(crate) score: f64,
     /// Whether the range excludes members with exactly this score.
-    pub is_excluded: bool,
+    pub(crate) is_excluded: bool,
 }
 
 impl ScoreEnd {
     /// Parses an end in the syntax of commands: `1.5`, `(1.5`, `-inf`.
-    pub fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let number = text.strip_prefix(b"(");
         let score = double::parse_end(number.unwrap_or(text))?;
         Some(ScoreEnd { score, is_excluded: number.is_some() })
@@ -22,7 +22,7 @@ impl ScoreEnd {
 
 /// An end of a range of members with equal scores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LexEnd<'a> {
+pub(crate) enum LexEnd<'a> {
     /// Before all members.
     Least,
     /// A member that is in the range.
@@ -35,7 +35,7 @@ pub enum LexEnd<'a> {
 
 impl<'a> LexEnd<'a> {
     /// Parses an end in the syntax of commands: `-`, `[member`, `(member`, `+`.
-    pub fn parse(text: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &'a [u8]) -> Option<Self> {
         match text {
             b"-" => Some(LexEnd::Least),
             b"+" => Some(LexEnd::Greatest),

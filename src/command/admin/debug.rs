@@ -20,7 +20,7 @@ pub(crate) fn object(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let view = cx.keyspace.inspect(args.at(2), Access::Inspect).ok_or(Error::NO_SUCH_KEY)?;
+    let view = cx.keyspace.view(args.at(2), Access::Inspect).ok_or(Error::NO_SUCH_KEY)?;
     let (at, len) = match view.value {
         ValueRef::Str(bytes) => (bytes.as_ptr(), bytes.len() + 1),
         ValueRef::Collection(_) | ValueRef::Extension(_) => (std::ptr::null(), view.charged),
@@ -165,7 +165,7 @@ pub(crate) fn digest_value(
 ) -> Result<(), Error> {
     reply.array(args.len() - 2);
     for key in args.from(2) {
-        let view = cx.keyspace.inspect(key, Access::Inspect);
+        let view = cx.keyspace.view(key, Access::Inspect);
         let digest = view.map_or([0; 20], |view| digest(view.value, 0));
         reply.bulk(data_encoding::HEXLOWER.encode(&digest).as_bytes());
     }

@@ -12,7 +12,7 @@ use crate::resp::{Args, Error, Reply};
 use crate::slot::SlotSet;
 use crate::state::Server;
 use crate::stats::now_us;
-use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, Policy, ScanCursor, Store, ValueRef};
+use crate::store::{DATABASES_MAX, Glimpse, Policy, ScanCursor, Store, ValueRef, Visitor};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -79,7 +79,7 @@ fn contents(store: &Store, db: u8, now: u64) -> Contents {
 
 struct Found(Contents, u64);
 
-impl KeyVisitor for Found {
+impl Visitor for Found {
     fn visit(&mut self, glimpse: Glimpse<'_>) {
         let (outline, mut opened) = (glimpse.outline(), Default::default());
         let Some(value) = outline.value.open(&mut opened) else { return };

@@ -105,7 +105,7 @@ pub(crate) fn info(
     let is_for_client = cx.session.in_script && cx.session.is_routed();
     let coordinator = cx.server.own_coordinator().filter(|_| is_for_client);
     let server = coordinator.unwrap_or(cx.server);
-    let text = info::render_with(server, cx.server, cx.keyspace, &sections);
+    let text = info::render(server, cx.server, cx.keyspace, &sections);
     let is_exempt = has_exempt_database(cx);
     let text = if is_exempt { info::without_eviction(&text) } else { text };
     let text = match (is_restricted && is_of_nodes, cx.server.role) {

@@ -8,7 +8,7 @@ use crate::command::types::together::read_together;
 use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
-use crate::store::{Access, Classes, Expiry, Form, Leaves, Value};
+use crate::store::{Access, Classes, Expiry, Form, Leaves, ValueRef};
 use bytes::Bytes;
 
 impl From<Damaged> for Error {
@@ -29,7 +29,7 @@ fn sketch(string: &[u8]) -> Result<SketchRef<'_>, Error> {
 
 /// Copies the HyperLogLog of a key for a change.
 fn copy(cx: &mut Context<'_, '_>, key: &[u8]) -> Result<Option<Sketch>, Error> {
-    let Some(view) = cx.keyspace.inspect(key, Access::Write) else { return Ok(None) };
+    let Some(view) = cx.keyspace.view(key, Access::Write) else { return Ok(None) };
     Ok(Some(Sketch::copy_of(sketch(&view.value.string()?)?)))
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn pfadd(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (marks, max) = (args.from(2).map(Mark::of), sparse_max(cx));
-    let mut new = match cx.keyspace.inspect(key(args), Access::Write) {
+    let mut new = match cx.keyspace.view(key(args), Access::Write) {
         None => Sketch::new(),
         Some(view) => {
             let string = view.value.string()?;
@@ -103,7 +103,7 @@ pub(crate) fn pfcount(
 
 /// Replies with the estimate for the union.
 pub(crate) fn count(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
@@ -112,7 +112,7 @@ pub(crate) fn count(
 }
 
 /// Returns the registers of the union, and whether any HyperLogLog is dense.
-fn merged(values: &[Option<Value<'_>>]) -> Result<(Registers, bool), Error> {
+fn merged(values: &[Option<ValueRef<'_>>]) -> Result<(Registers, bool), Error> {
     let (mut registers, mut any_dense) = (Registers::new(), false);
     for value in distinct_values(values).iter().flatten() {
         let string = value.string()?;

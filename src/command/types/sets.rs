@@ -10,7 +10,7 @@ use crate::command::types::together::read_together;
 use crate::config::Setting;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
-use crate::store::{Classes, Effect, Value};
+use crate::store::{Classes, Effect, ValueRef};
 use std::collections::HashSet;
 
 /// Returns the maximum number of integers in an intset.
@@ -246,10 +246,10 @@ enum Algebra {
 }
 
 /// Converts values to sets; missing keys stay `None`.
-fn sets<'a>(values: &[Option<Value<'a>>]) -> Result<Vec<Option<SetRef<'a>>>, Error> {
-    let set = |value: &Option<Value<'a>>| match value {
+fn sets<'a>(values: &[Option<ValueRef<'a>>]) -> Result<Vec<Option<SetRef<'a>>>, Error> {
+    let set = |value: &Option<ValueRef<'a>>| match value {
         None => Ok(None),
-        Some(Value::Collection(Collection::Set(set))) => Ok(Some(*set)),
+        Some(ValueRef::Collection(Collection::Set(set))) => Ok(Some(*set)),
         Some(_) => Err(Error::WRONG_TYPE),
     };
     values.iter().map(set).collect()
@@ -258,7 +258,7 @@ fn sets<'a>(values: &[Option<Value<'a>>]) -> Result<Vec<Option<SetRef<'a>>>, Err
 /// Returns the members of a combination. `most` limits those of an intersection.
 fn combine<'a>(
     algebra: Algebra,
-    values: &[Option<Value<'a>>],
+    values: &[Option<ValueRef<'a>>],
     most: usize,
 ) -> Result<Vec<&'a [u8]>, Error> {
     let sets = match algebra {
@@ -290,7 +290,7 @@ fn combine<'a>(
 
 fn reply_with(
     algebra: Algebra,
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let members = combine(algebra, values, usize::MAX)?;
@@ -308,7 +308,7 @@ pub(crate) fn sinter(
 }
 
 pub(crate) fn intersection(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
@@ -324,7 +324,7 @@ pub(crate) fn sunion(
 }
 
 pub(crate) fn union(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
@@ -340,7 +340,7 @@ pub(crate) fn sdiff(
 }
 
 pub(crate) fn difference(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
@@ -356,7 +356,7 @@ pub(crate) fn sintercard(
 }
 
 pub(crate) fn cardinality(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {

@@ -279,7 +279,7 @@ pub(crate) fn sort_key(
     }
     let mut options = Options::parse(args)?;
     options.steady |= cx.session.in_script;
-    let (mut found, is_ready) = match cx.keyspace.inspect(key(args), Access::Read) {
+    let (mut found, is_ready) = match cx.keyspace.view(key(args), Access::Read) {
         Some(view) => match view.value {
             ValueRef::Collection(collection) => elements(collection, &mut options)?,
             ValueRef::Str(_) | ValueRef::Extension(_) => return Err(Error::WRONG_TYPE),

@@ -2,7 +2,7 @@
 
 use crate::disk::DUE_BYTES_MAX;
 use crate::resp::Error;
-use crate::store::{Keyspace, Value};
+use crate::store::{Keyspace, ValueRef};
 use std::collections::HashSet;
 
 const TOO_MANY_AT_ONCE: Error = Error::new(
@@ -16,7 +16,7 @@ const TOO_MANY_AT_ONCE: Error = Error::new(
 pub(super) fn read_together<'s, 'k>(
     keyspace: &'s mut Keyspace<'_>,
     keys: impl Iterator<Item = &'k [u8]> + Clone,
-) -> Result<Vec<Option<Value<'s>>>, Error> {
+) -> Result<Vec<Option<ValueRef<'s>>>, Error> {
     if let Some(store) = keyspace.store().filter(|store| store.tier.is_in_use()) {
         let (db, distinct) = (keyspace.db, HashSet::<&[u8]>::from_iter(keys.clone()));
         let sizes = Vec::from_iter(distinct.iter().filter_map(|key| keyspace.cold_bytes(db, key)));

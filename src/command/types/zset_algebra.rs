@@ -9,7 +9,7 @@ use crate::command::row::Context;
 use crate::command::types::together::read_together;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
-use crate::store::Value;
+use crate::store::ValueRef;
 use std::cmp::{Ordering, Reverse};
 use std::collections::{HashMap, HashSet};
 
@@ -60,7 +60,7 @@ impl Query {
         args: Args<'_>,
         at: usize,
         algebra: Algebra,
-        values: &[Option<Value<'_>>],
+        values: &[Option<ValueRef<'_>>],
     ) -> Result<Self, Error> {
         let keys = key_count(args, at)?;
         sources(values)?;
@@ -97,7 +97,7 @@ impl Query {
     }
 
     /// Returns the members of the result with their scores, in order.
-    fn compute<'a>(&self, values: &[Option<Value<'a>>]) -> Result<Vec<(&'a [u8], f64)>, Error> {
+    fn compute<'a>(&self, values: &[Option<ValueRef<'a>>]) -> Result<Vec<(&'a [u8], f64)>, Error> {
         let mut sources: Vec<(Source<'a>, f64)> =
             sources(values)?.into_iter().zip(self.weights.iter().copied()).collect();
         if !matches!(self.algebra, Algebra::Difference) {
@@ -200,11 +200,11 @@ impl<'a> Source<'a> {
         }
     }
 
-    fn value(self) -> Option<Value<'a>> {
+    fn value(self) -> Option<ValueRef<'a>> {
         match self {
             Source::None => None,
-            Source::Zset(zset) => Some(Value::Collection(Collection::Zset(zset))),
-            Source::Set(set) => Some(Value::Collection(Collection::Set(set))),
+            Source::Zset(zset) => Some(ValueRef::Collection(Collection::Zset(zset))),
+            Source::Set(set) => Some(ValueRef::Collection(Collection::Set(set))),
         }
     }
 
@@ -226,11 +226,11 @@ impl<'a> Source<'a> {
     }
 }
 
-fn sources<'a>(values: &[Option<Value<'a>>]) -> Result<Vec<Source<'a>>, Error> {
-    let source = |value: &Option<Value<'a>>| match value {
+fn sources<'a>(values: &[Option<ValueRef<'a>>]) -> Result<Vec<Source<'a>>, Error> {
+    let source = |value: &Option<ValueRef<'a>>| match value {
         None => Ok(Source::None),
-        Some(Value::Collection(Collection::Zset(zset))) => Ok(Source::Zset(*zset)),
-        Some(Value::Collection(Collection::Set(set))) => Ok(Source::Set(*set)),
+        Some(ValueRef::Collection(Collection::Zset(zset))) => Ok(Source::Zset(*zset)),
+        Some(ValueRef::Collection(Collection::Set(set))) => Ok(Source::Set(*set)),
         Some(_) => Err(Error::WRONG_TYPE),
     };
     values.iter().map(source).collect()
@@ -238,7 +238,7 @@ fn sources<'a>(values: &[Option<Value<'a>>]) -> Result<Vec<Source<'a>>, Error> {
 
 fn reply_with(
     algebra: Algebra,
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
@@ -257,7 +257,7 @@ pub(crate) fn zunion(
 }
 
 pub(crate) fn union(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
@@ -273,7 +273,7 @@ pub(crate) fn zinter(
 }
 
 pub(crate) fn intersection(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
@@ -289,7 +289,7 @@ pub(crate) fn zdiff(
 }
 
 pub(crate) fn difference(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
@@ -305,7 +305,7 @@ pub(crate) fn zintercard(
 }
 
 pub(crate) fn cardinality(
-    values: &[Option<Value<'_>>],
+    values: &[Option<ValueRef<'_>>],
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {

@@ -99,7 +99,7 @@ type Key = (Option<NodeId>, String);
 
 /// The control links of a coordinator, shared by its workers.
 #[derive(Default)]
-pub struct Controls(Mutex<HashMap<Key, Weak<Control>>>);
+pub(crate) struct Controls(Mutex<HashMap<Key, Weak<Control>>>);
 
 impl Controls {
     /// Returns the control link to a node. Must be called on a worker.

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// How all links of a coordinator authenticate.
-pub enum Settings {
+pub(crate) enum Settings {
     /// To a fixed list of nodes.
     List {
         /// The nodes' password, if they require one.
@@ -42,7 +42,7 @@ impl Settings {
 }
 
 /// The password of the nodes in a fixed list.
-pub enum NodePassword {
+pub(crate) enum NodePassword {
     /// The one in `--node-password-file`.
     File(PasswordFile),
     /// Whichever each node has at the moment: these nodes, by address, run in the same process.
@@ -51,7 +51,7 @@ pub enum NodePassword {
 
 /// A file with the password of nodes. It is read again when a node refuses the password, so that the nodes can be given
 /// a new one, one at a time.
-pub struct PasswordFile {
+pub(crate) struct PasswordFile {
     path: String,
     /// Its content at the start.
     first: String,
@@ -76,7 +76,7 @@ impl PasswordFile {
     ///
     /// # Errors
     /// The file cannot be read, or is empty.
-    pub fn read(path: &str, only_proof: bool) -> Result<Self> {
+    pub(crate) fn read(path: &str, only_proof: bool) -> Result<Self> {
         let (first, logins) = (read_secret(path)?, Mutex::default());
         Ok(PasswordFile { path: path.to_owned(), first, only_proof, logins })
     }

@@ -221,10 +221,8 @@ fn combined(
             let mut all: Vec<_> =
                 all.flat_map(|(keys, value)| keys.iter().map(move |key| (key, value))).collect();
             all.sort_by_key(|(key, _)| **key);
-            let values: Vec<_> = all
-                .into_iter()
-                .map(|(_, value)| value.as_ref().map(|v| v.value().core()))
-                .collect();
+            let values: Vec<_> =
+                all.into_iter().map(|(_, value)| value.as_ref().map(|v| v.value())).collect();
             if let Err(error) = combine(&values, args, reply) {
                 reply.error(&error);
             }

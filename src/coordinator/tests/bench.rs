@@ -46,7 +46,7 @@ impl Bench {
         {
             config.set(&PARAMS[id as usize], &value.to_string()).unwrap();
         }
-        let listeners = Listeners::bind("127.0.0.1:0", &config).unwrap();
+        let listeners = Listeners::bind("127.0.0.1:0", &config, "the test").unwrap();
         let server =
             Server::new(Role::Coordinator, config, None, workers, crate::command::entries());
         let (cluster, orders) =

@@ -224,7 +224,7 @@ impl Fake {
             }
             ["LARDER", "PROVE", proof] => {
                 let challenge = link.challenge.lock().unwrap().take().unwrap();
-                let own = challenge.prove(&Secret::of(b"key"), proof.as_bytes());
+                let own = challenge.try_secret(&Secret::of(b"key"), proof.as_bytes());
                 return own.map_or("-WRONGPASS\r\n".to_owned(), |own| bulk(&own));
             }
             ["LARDER", "ALIVE", ..] => return ":7\r\n".to_owned(),

@@ -11,7 +11,7 @@ use crate::cluster::spreading::better_voters;
 use crate::cluster::{
     Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
     SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
-    VotersChange, keep_votes, next_change_with, now_ms, outage,
+    VotersChange, keep_votes, next_change, now_ms, outage,
 };
 use crate::config::Setting;
 use crate::feature::Feature;
@@ -371,15 +371,14 @@ impl<N: Connections> Driver<N> {
         let dead = self.dead_voter(now, &raft_members, &candidates);
         let Some(group) = &mut self.group else { return };
         let own = group.voter().id;
-        let wanted =
-            next_change_with(own, &raft_members, &candidates, &self.pending_orders, || {
-                let (view, register) = (self.cluster.view(), self.cluster.register.lock().clone());
-                let status = view
-                    .status
-                    .as_ref()
-                    .filter(|_| self.server.metadata.supports(Feature::VoterPlacement))?;
-                better_voters(own, &raft_members, &candidates, &register.locations(status), dead)
-            });
+        let wanted = next_change(own, &raft_members, &candidates, &self.pending_orders, || {
+            let (view, register) = (self.cluster.view(), self.cluster.register.lock().clone());
+            let status = view
+                .status
+                .as_ref()
+                .filter(|_| self.server.metadata.supports(Feature::VoterPlacement))?;
+            better_voters(own, &raft_members, &candidates, &register.locations(status), dead)
+        });
         let Some(change) = group.unfinished().or(wanted) else {
             return self.pending_orders.forget_done(&raft_members, &candidates);
         };

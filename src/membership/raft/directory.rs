@@ -222,7 +222,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The slot table cannot be read, or is damaged.
-    pub fn is_in_group(&self) -> Result<bool> {
+    pub(crate) fn is_in_group(&self) -> Result<bool> {
         if self.is_superseded()? {
             return Ok(true);
         }

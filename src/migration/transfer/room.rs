@@ -1,7 +1,7 @@
 //! Whether the keys of slots that move fit into the memory of their next owner.
 
 use crate::cluster::{SlotSet, slot_of};
-use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, LazyValue, ScanCursor, Store, VALUE_BYTES};
+use crate::store::{DATABASES_MAX, Glimpse, LazyValue, ScanCursor, Store, VALUE_BYTES, Visitor};
 use std::collections::HashSet;
 use std::hash::BuildHasher;
 use tokio::task::yield_now;
@@ -146,7 +146,7 @@ struct Sizes {
     bytes: u64,
 }
 
-impl KeyVisitor for Sizes {
+impl Visitor for Sizes {
     fn visit(&mut self, visited: Glimpse<'_>) {
         self.bytes += self.room.size_of_copy(&visited);
     }

@@ -1,6 +1,7 @@
 //! Tests of the queue of replies.
 
 use super::*;
+use crate::resp::Error;
 
 fn replies() -> Replies {
     Replies::new(Rc::default(), REPLY_BYTES_ASSUMED)

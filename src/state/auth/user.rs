@@ -17,7 +17,7 @@ const COMMANDS_MAX: usize = 1024;
 const CARRIED_MAX: usize = 4096;
 
 /// The permissions of a session.
-pub struct User {
+pub(crate) struct User {
     /// A bit for each command that needs no check, by [`Entry::id`].
     shortcuts: [AtomicU64; COMMANDS_MAX / 64],
     is_outdated: AtomicBool,
@@ -61,7 +61,7 @@ impl User {
     }
 
     /// Returns whether it may run the command with this id, at least with some keys.
-    pub fn may_run(&self, id: u16) -> bool {
+    pub(crate) fn may_run(&self, id: u16) -> bool {
         self.permissions.have_command(id)
     }
 

@@ -10,7 +10,7 @@ const COUNTED_MAX: usize = 16;
 
 /// What a client waits for, or a coordinator wants to be notified of.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Awaited {
+pub(crate) enum Awaited {
     /// Elements of a list or a sorted set. Each is for one client.
     /// Of a string: its value, which is for all, or its fill lease, which is for one.
     Elements(Kind),
@@ -23,7 +23,7 @@ pub enum Awaited {
 impl Awaited {
     /// Returns how many clients a key has something for: `usize::MAX` if for all. The key's shard must be locked. Does not
     /// count as an access.
-    pub fn clients(&self, keyspace: &mut Keyspace<'_>, key: &[u8]) -> usize {
+    pub(crate) fn clients(&self, keyspace: &mut Keyspace<'_>, key: &[u8]) -> usize {
         match self {
             Awaited::Elements(Kind::String) if keyspace.contains(key) => usize::MAX,
             Awaited::Elements(Kind::String) => keyspace.store().map_or(0, |store| {

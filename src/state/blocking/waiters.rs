@@ -2,7 +2,7 @@
 
 mod queues;
 
-pub use queues::Position;
+pub(crate) use queues::Position;
 
 use super::delegated::Delegated;
 use crate::collections::Kind;
@@ -22,7 +22,7 @@ const DOUBLINGS_MAX: u32 = 20;
 
 /// A client that is blocked on a key.
 #[derive(Clone)]
-pub enum Waiter {
+pub(crate) enum Waiter {
     /// A client of this server, and the number of the key in its request.
     Request(Arc<Request>, u32),
     /// A client of a coordinator. The coordinator is notified when the key exists, and then requests it.
@@ -33,40 +33,40 @@ pub enum Waiter {
 
 /// A coordinator's request to be notified of a key.
 #[derive(Clone)]
-pub struct Notice {
+pub(crate) struct Notice {
     /// The coordinator's connection.
-    pub client: Arc<Client>,
+    pub(crate) client: Arc<Client>,
     /// The coordinator's number for the request.
-    pub number: u64,
+    pub(crate) number: u64,
 }
 
 impl Notice {
     /// Notifies the coordinator that the key exists.
-    pub fn notify(&self) {
+    pub(crate) fn notify(&self) {
         let mut digits = itoa::Buffer::new();
         self.client.push(&[b"+READY ", digits.format(self.number).as_bytes()].concat(), b"\r\n");
     }
 }
 
 /// A request that is blocked on keys.
-pub struct Request {
+pub(crate) struct Request {
     /// Its client.
-    pub client: Arc<Client>,
+    pub(crate) client: Arc<Client>,
     /// Its ticket.
-    pub ticket: Arc<Ticket>,
+    pub(crate) ticket: Arc<Ticket>,
     /// The id of its command.
-    pub command: u16,
+    pub(crate) command: u16,
     /// Its arguments.
-    pub request: BlockingRequest,
+    pub(crate) request: BlockingRequest,
     /// The protocol version of its reply.
-    pub proto: Proto,
+    pub(crate) proto: Proto,
     /// The client's number in the store if the keys that the request reads are tracked.
-    pub reader: Option<u32>,
+    pub(crate) reader: Option<u32>,
 }
 
 /// What a client waits for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Need {
+pub(crate) enum Need {
     /// Elements of a value of this type.
     Elements(Kind),
     /// A notice for a coordinator.
@@ -97,7 +97,7 @@ impl Offer {
 
 /// The waiters of each key. No operation takes longer because many wait for the same key, except those about all.
 #[derive(Default)]
-pub struct Waiters {
+pub(crate) struct Waiters {
     /// The number of keys in `queues`.
     keys: AtomicUsize,
     queues: Mutex<Queues>,
@@ -106,20 +106,16 @@ pub struct Waiters {
     pub(crate) users_changed: Notify,
 }
 
-// Part of the public interface, which private fields must not change.
-impl std::panic::UnwindSafe for Waiters {}
-impl std::panic::RefUnwindSafe for Waiters {}
-
 impl Waiters {
     /// Returns whether there are no waiters. In that case, writes check nothing else.
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.keys_len() == 0
     }
 
     /// Adds a waiter for a key, after the others, unless it is a notice that is requested again. The caller must hold
     /// the lock of the key's shard, so that no write is missed.
-    pub fn add(&self, key: &[u8], db: u8, need: Need, waiter: Waiter) -> Position {
+    pub(crate) fn add(&self, key: &[u8], db: u8, need: Need, waiter: Waiter) -> Position {
         self.add_aged((key, db, need), waiter, None)
     }
 
@@ -145,28 +141,28 @@ impl Waiters {
 
     /// Returns the first waiter of a key, or the first one behind a position. Those with the same database and need follow
     /// each other, in order of arrival.
-    pub fn next(&self, key: &[u8], last: Option<&Position>) -> Option<(Position, Waiter)> {
+    pub(crate) fn next(&self, key: &[u8], last: Option<&Position>) -> Option<(Position, Waiter)> {
         self.queues().next(key, last)
     }
 
     /// Returns whether a key has waiters.
-    pub fn contains(&self, key: &[u8]) -> bool {
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
         self.queues().by_key.contains_key(key)
     }
 
     /// Returns all keys with waiters.
-    pub fn keys(&self) -> Vec<Vec<u8>> {
+    pub(crate) fn keys(&self) -> Vec<Vec<u8>> {
         self.queues().by_key.keys().cloned().collect()
     }
 
     /// Returns the number of keys with waiters.
     #[inline]
-    pub fn keys_len(&self) -> usize {
+    pub(crate) fn keys_len(&self) -> usize {
         self.keys.load(Relaxed)
     }
 
     /// Makes all requests retry, and the consumers at coordinators, as any key may have been lost.
-    pub fn call(&self) {
+    pub(crate) fn call(&self) {
         let is_of_group =
             |position: &&Position| matches!(position.need(), Need::Notice(Awaited::Group(_)));
         let removed: Vec<_> = self.change(|queues| {
@@ -189,7 +185,7 @@ impl Waiters {
     /// element to one client, in order of arrival. An element that was offered before is not offered again, unless
     /// nobody has taken it (see [`Waiters::offer_again`]). With `usize::MAX` elements, all clients are notified. The caller
     /// must hold the lock of the key's shard.
-    pub fn offer(&self, position: &Position, elements: usize) {
+    pub(crate) fn offer(&self, position: &Position, elements: usize) {
         self.notify(position, elements, false);
     }
 
@@ -217,7 +213,7 @@ impl Waiters {
 
     /// Returns whether clients of coordinators were notified of all `elements` of a key, and are about to pop them. The
     /// caller must hold the lock of the key's shard.
-    pub fn is_promised(&self, key: &[u8], db: u8, kind: Kind, elements: usize) -> bool {
+    pub(crate) fn is_promised(&self, key: &[u8], db: u8, kind: Kind, elements: usize) -> bool {
         self.open_offers(key, db, kind).is_some_and(|open| open >= elements)
     }
 
@@ -258,7 +254,7 @@ impl Waiters {
 
     /// Offers elements to other clients that were offered a while before `time` and are still there: a coordinator may
     /// be frozen or gone.
-    pub fn offer_again(&self, store: &Store, now: u64, time: Instant) {
+    pub(crate) fn offer_again(&self, store: &Store, now: u64, time: Instant) {
         let mut due = Vec::new();
         let mut queues = self.queues();
         while let Some((_, key)) = queues.offered.pop_front_if(|(end, _)| *end <= time) {
@@ -296,7 +292,7 @@ impl Waiters {
     }
 
     /// Removes a coordinator's notice. If the client was already notified, offers the element to the next one.
-    pub fn forgo(&self, store: &Store, now: u64, key: &[u8], (client, number): (u64, u64)) {
+    pub(crate) fn forgo(&self, store: &Store, now: u64, key: &[u8], (client, number): (u64, u64)) {
         if self.remove_notice(client, number) {
             return;
         }
@@ -320,7 +316,7 @@ impl Waiters {
     }
 
     /// Removes a waiter, if it is still there.
-    pub fn remove(&self, position: &Position) {
+    pub(crate) fn remove(&self, position: &Position) {
         self.change(|queues| queues.remove(position));
     }
 
@@ -333,7 +329,7 @@ impl Waiters {
     }
 
     /// Removes all notices of a closed connection.
-    pub fn remove_client(&self, client: u64) {
+    pub(crate) fn remove_client(&self, client: u64) {
         self.change(|queues| {
             let its = queues.notices.range((client, 0)..=(client, u64::MAX));
             let its: Vec<Position> = its.map(|(_, position)| position.clone()).collect();

@@ -5,7 +5,7 @@ use crate::state::clients::tracking::INVALIDATIONS;
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Topic {
+pub(crate) enum Topic {
     /// A channel.
     Channel,
     /// All channels that match a pattern.
@@ -16,17 +16,17 @@ pub enum Topic {
 
 impl Topic {
     /// All kinds.
-    pub const ALL: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::Shard];
+    pub(crate) const ALL: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::Shard];
 
     /// Returns the name in requests of coordinators.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         ["channel", "pattern", "shard"][self as usize]
     }
 
     /// Returns the beginning of a message, up to its first element. The other elements are the pattern, if there is
     /// one, the channel and the text.
     #[inline]
-    pub fn head(self, proto: Proto) -> &'static [u8] {
+    pub(crate) fn head(self, proto: Proto) -> &'static [u8] {
         match (self, proto) {
             (Topic::Channel, Proto::Resp2) => b"*3\r\n$7\r\nmessage\r\n",
             (Topic::Channel, Proto::Resp3) => b">3\r\n$7\r\nmessage\r\n",
@@ -39,7 +39,7 @@ impl Topic {
 }
 
 /// A message to be published.
-pub struct Publication<'a> {
+pub(crate) struct Publication<'a> {
     pub(crate) channel: &'a [u8],
     pub(crate) text: &'a [u8],
     /// Both as bulk strings, if the request has them in that form. That saves a copy.
@@ -48,19 +48,19 @@ pub struct Publication<'a> {
 
 impl<'a> Publication<'a> {
     /// Creates a message of the server itself.
-    pub fn new(channel: &'a [u8], text: &'a [u8]) -> Self {
+    pub(crate) fn new(channel: &'a [u8], text: &'a [u8]) -> Self {
         Publication { channel, text, encoded: None }
     }
 
     /// Returns the message of PUBLISH or SPUBLISH.
     #[inline]
-    pub fn of(args: Args<'a>) -> Self {
+    pub(crate) fn of(args: Args<'a>) -> Self {
         Publication { channel: args.at(1), text: args.at(2), encoded: args.encoded_rest() }
     }
 }
 
 /// What clients subscribe to: a channel or a pattern, by its name.
-pub type Subscription = (Topic, Vec<u8>);
+pub(crate) type Subscription = (Topic, Vec<u8>);
 
 /// Returns whether a channel is for keyspace notifications. Each node publishes those of its own keys.
 pub(crate) fn is_of_events(channel: &[u8]) -> bool {

@@ -34,13 +34,13 @@ pub(crate) const BROADCAST: u8 = 2;
 pub(crate) const BROKEN: u8 = 4;
 
 /// The shared state of a connection. Only its own worker writes the numbers.
-pub struct Client {
+pub(crate) struct Client {
     /// Counts connections from 1; 0 is the server itself.
-    pub id: u64,
+    pub(crate) id: u64,
     /// The peer's address.
-    pub addr: String,
+    pub(crate) addr: String,
     /// The server's address.
-    pub laddr: Box<str>,
+    pub(crate) laddr: Box<str>,
     created_ms: u64,
     /// When WAIT last accounted for its writes, in Unix milliseconds.
     pub(crate) waited_ms: AtomicU64,
@@ -211,7 +211,7 @@ impl Client {
 
     /// Wakes the connection's task, from any worker. Within a worker, replies wake connections without this lock
     /// (`server/replies.rs`).
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         if let Some(waker) = &*self.waker() {
             waker.wake_by_ref();
         }
@@ -228,7 +228,7 @@ impl Client {
     }
 
     /// Closes the connection.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         self.killed.store(true, Relaxed);
         self.assignment.signal();
         self.wake();
@@ -337,7 +337,7 @@ impl Client {
     }
 
     /// Returns whether it was killed.
-    pub fn is_killed(&self) -> bool {
+    pub(crate) fn is_killed(&self) -> bool {
         self.killed.load(Relaxed)
     }
 
@@ -414,7 +414,7 @@ impl Client {
     }
 
     /// Returns whether it has any subscriptions.
-    pub fn is_subscriber(&self) -> bool {
+    pub(crate) fn is_subscriber(&self) -> bool {
         self.subscriptions.iter().any(|count| count.load(Relaxed) > 0)
     }
 
@@ -454,7 +454,7 @@ impl Client {
     }
 
     /// Sets whether it is exempt from eviction (`CLIENT NO-EVICT`).
-    pub fn set_no_evict(&self, on: bool) {
+    pub(crate) fn set_no_evict(&self, on: bool) {
         self.no_evict.store(on, Relaxed);
     }
 
@@ -481,22 +481,22 @@ impl Client {
 
     /// Returns the memory that the server uses for it, in bytes: input, replies, requests in flight to nodes, queued
     /// commands, pushed data.
-    pub fn memory(&self) -> u64 {
+    pub(crate) fn memory(&self) -> u64 {
         self.share.bytes()
     }
 
     /// Returns the time since it connected, in seconds.
-    pub fn age_s(&self, now: u64) -> u64 {
+    pub(crate) fn age_s(&self, now: u64) -> u64 {
         now.saturating_sub(self.created_ms) / 1000
     }
 
     /// Returns the time since it last sent something or was unblocked, in milliseconds.
-    pub fn idle_ms(&self, now: u64) -> u64 {
+    pub(crate) fn idle_ms(&self, now: u64) -> u64 {
         now.saturating_sub(self.active_ms.load(Relaxed))
     }
 
     /// Returns the number of bytes of unexecuted requests, and that of unsent replies and pushed data.
-    pub fn buffers(&self) -> (u64, u64) {
+    pub(crate) fn buffers(&self) -> (u64, u64) {
         let output = self.output_buffer.load(Relaxed) + self.share.pushed();
         (self.query_buffer.load(Relaxed), output)
     }

@@ -14,7 +14,7 @@ const PUSHED_STEP: u64 = 512;
 
 /// The memory of all clients of a server.
 #[derive(Default)]
-pub struct ClientMemory {
+pub(crate) struct ClientMemory {
     /// Bytes of all clients, each rounded by up to [`STEP`].
     total: AtomicU64,
     evicted: AtomicU64,
@@ -52,17 +52,17 @@ impl ClientMemory {
     }
 
     /// Returns the number of evicted clients.
-    pub fn evicted(&self) -> u64 {
+    pub(crate) fn evicted(&self) -> u64 {
         self.evicted.load(Relaxed)
     }
 
     /// Returns the number of clients that were closed because of a long request, and because of unsent output.
-    pub fn closed(&self) -> [u64; 2] {
+    pub(crate) fn closed(&self) -> [u64; 2] {
         self.closed.each_ref().map(|count| count.load(Relaxed))
     }
 
     /// Resets the numbers of evicted and closed clients.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         let counts = self.closed.iter().chain([&self.evicted]);
         counts.for_each(|count| count.store(0, Relaxed));
     }

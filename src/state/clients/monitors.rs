@@ -30,7 +30,7 @@ fn close_largest(clients: &[Arc<Client>], owed: Vec<u64>, mut sum: u64) {
 
 /// The monitoring clients of a server.
 #[derive(Default)]
-pub struct Monitors {
+pub(crate) struct Monitors {
     /// The number of monitors. Without any, requests check nothing else.
     count: AtomicUsize,
     clients: Mutex<Vec<Arc<Client>>>,
@@ -38,7 +38,7 @@ pub struct Monitors {
 
 impl Monitors {
     /// Returns whether there are no monitors.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.count.load(Relaxed) == 0
     }
 

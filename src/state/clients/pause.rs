@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The pause of a server.
 #[derive(Default)]
-pub struct Pause {
+pub(crate) struct Pause {
     /// The end of the pause, in Unix milliseconds; 0 if there is none.
     until: AtomicU64,
     /// Whether reads wait as well.

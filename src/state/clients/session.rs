@@ -33,7 +33,7 @@ pub(crate) const DENIED: Error = Error::new(
 
 /// Whether replies are sent (`CLIENT REPLY`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReplyMode {
+pub(crate) enum ReplyMode {
     /// Every one.
     On,
     /// None.
@@ -55,13 +55,13 @@ enum Peer {
 }
 
 /// The state of a connection.
-pub struct Session {
+pub(crate) struct Session {
     /// The shared part of the state.
-    pub client: Arc<Client>,
+    pub(crate) client: Arc<Client>,
     proto: Proto,
     db: u8,
     /// Decides which commands it may send.
-    pub user: Arc<User>,
+    pub(crate) user: Arc<User>,
     peer: Peer,
     /// The pending challenge of a coordinator, which has not sent its proof yet.
     challenge: Option<Box<Challenge>>,
@@ -76,23 +76,23 @@ pub struct Session {
     /// Only coordinators may use it (protected mode): the server has no password, and the client is on another machine.
     restricted: bool,
     /// The keys that it watches.
-    pub watching: Option<Box<Watching>>,
+    pub(crate) watching: Option<Box<Watching>>,
     /// The state of CLIENT TRACKING, if it is on.
     pub(crate) caching: Option<Box<Caching>>,
     /// It may keep names of keys or channels, whose memory must be counted.
     pub(crate) keeps_names: bool,
     /// The queued commands, between MULTI and EXEC.
-    pub queue: Option<Box<Queue>>,
+    pub(crate) queue: Option<Box<Queue>>,
     /// Whether replies are sent.
-    pub reply_mode: ReplyMode,
+    pub(crate) reply_mode: ReplyMode,
     /// Commands do not count as accesses (CLIENT NO-TOUCH).
     pub(crate) is_quiet: bool,
     /// EXEC is running: commands must not block the client, or send it more than a reply.
-    pub in_exec: bool,
+    pub(crate) in_exec: bool,
     /// The current error reply comes from a script and is already counted.
-    pub error_counted: bool,
+    pub(crate) error_counted: bool,
     /// A script is running.
-    pub in_script: bool,
+    pub(crate) in_script: bool,
     /// It may use keys of any slots together.
     pub(crate) mixes_slots: bool,
     /// It was undone, and waits for locked slots.
@@ -125,14 +125,14 @@ pub struct Session {
     /// On a coordinator: pending replies come from the client's own links (CLIENT TRACKING).
     pub(crate) uses_own_links: bool,
     /// Whether to close the connection after all replies have been sent.
-    pub closing: bool,
+    pub(crate) closing: bool,
     /// It has sent SHUTDOWN, so its socket stays open until the process has saved its keys.
     pub(crate) awaits_exit: bool,
 }
 
 impl Session {
     /// Creates the session of a new connection.
-    pub fn new(client: Arc<Client>, server: &Server) -> Self {
+    pub(crate) fn new(client: Arc<Client>, server: &Server) -> Self {
         // A session that stands in for that of a connection has its user.
         let user = client.user().unwrap_or_else(|| {
             let users = &server.users;
@@ -185,7 +185,7 @@ impl Session {
     }
 
     /// Resets the session to its initial state (`RESET`). Subscriptions end first: they depend on the rest.
-    pub fn reset(&mut self, server: &Server) {
+    pub(crate) fn reset(&mut self, server: &Server) {
         self.unsubscribe_all(server);
         self.client.set_name(String::new());
         self.set_db(0);
@@ -254,7 +254,7 @@ impl Session {
     }
 
     /// Returns whether the client has proved to be a coordinator of this node's cluster.
-    pub fn is_internal(&self) -> bool {
+    pub(crate) fn is_internal(&self) -> bool {
         matches!(self.peer, Peer::Member | Peer::Copier(_))
     }
 
@@ -340,7 +340,7 @@ impl Session {
 
     /// Returns whether the client has logged in, or does not need to.
     #[inline]
-    pub fn is_authenticated(&self) -> bool {
+    pub(crate) fn is_authenticated(&self) -> bool {
         self.user.is_authenticated
     }
 
@@ -407,7 +407,7 @@ impl Session {
     }
 
     /// Returns whether only coordinators may use it (protected mode).
-    pub fn is_restricted(&self) -> bool {
+    pub(crate) fn is_restricted(&self) -> bool {
         self.restricted
     }
 
@@ -425,7 +425,7 @@ impl Session {
     }
 
     /// Returns whether it is a monitor (`MONITOR`).
-    pub fn is_monitoring(&self) -> bool {
+    pub(crate) fn is_monitoring(&self) -> bool {
         self.monitoring
     }
 
@@ -436,7 +436,7 @@ impl Session {
     }
 
     /// Makes it a monitor.
-    pub fn start_monitoring(&mut self, server: &Server) {
+    pub(crate) fn start_monitoring(&mut self, server: &Server) {
         (self.monitoring, self.listens) = (true, true);
         self.client.note_monitor(true);
         server.monitors.add(&self.client);
@@ -452,7 +452,7 @@ impl Session {
     }
 
     /// Ends monitoring.
-    pub fn stop_monitoring(&mut self, server: &Server) {
+    pub(crate) fn stop_monitoring(&mut self, server: &Server) {
         self.relays = None;
         if std::mem::take(&mut self.monitoring) {
             self.client.note_monitor(false);
@@ -594,23 +594,23 @@ impl Session {
     }
 
     /// Returns the protocol version.
-    pub fn proto(&self) -> Proto {
+    pub(crate) fn proto(&self) -> Proto {
         self.proto
     }
 
     /// Changes the protocol version.
-    pub fn set_proto(&mut self, proto: Proto) {
+    pub(crate) fn set_proto(&mut self, proto: Proto) {
         self.proto = proto;
         self.client.note_proto(proto);
     }
 
     /// Returns the database.
-    pub fn db(&self) -> u8 {
+    pub(crate) fn db(&self) -> u8 {
         self.db
     }
 
     /// Changes the database.
-    pub fn set_db(&mut self, db: u8) {
+    pub(crate) fn set_db(&mut self, db: u8) {
         self.db = db;
         self.client.note_db(db);
     }

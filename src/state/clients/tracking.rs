@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(crate) const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
 
 /// A client that is notified of changes.
-pub struct Follower {
+pub(crate) struct Follower {
     pub(crate) client: Arc<Client>,
     /// The client that gets the notifications instead (`REDIRECT`).
     pub(crate) redirect: Option<Arc<Client>>,
@@ -112,7 +112,7 @@ impl Follower {
 
 /// Selects the reads that are tracked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CachingMode {
+pub(crate) enum CachingMode {
     /// All.
     All,
     /// Those of the command after CLIENT CACHING YES.
@@ -122,7 +122,7 @@ pub enum CachingMode {
 }
 
 /// The state of a session with CLIENT TRACKING.
-pub struct Caching {
+pub(crate) struct Caching {
     /// Notifies its client.
     pub(crate) follower: Arc<Follower>,
     pub(crate) mode: CachingMode,
@@ -183,7 +183,7 @@ struct Followers {
 }
 
 /// The clients of a server with CLIENT TRACKING.
-pub struct Tracking {
+pub(crate) struct Tracking {
     /// The store's events, which must know whether there are any such clients.
     events: Option<Arc<Events>>,
     followers: Mutex<Followers>,
@@ -261,7 +261,7 @@ impl Tracking {
     }
 
     /// Returns the number of clients, and the number of distinct prefixes.
-    pub fn counts(&self) -> (usize, usize) {
+    pub(crate) fn counts(&self) -> (usize, usize) {
         let followers = lock(&self.followers);
         let prefixes: BTreeSet<_> = followers
             .broadcasts

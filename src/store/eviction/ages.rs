@@ -7,10 +7,10 @@ const BUCKETS: usize = (STEPS * 23) as usize;
 
 /// Evicted keys by their age in seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ages {
+pub(crate) struct Ages {
     counts: [u64; BUCKETS],
     /// The sum of the ages, in seconds.
-    pub sum: u64,
+    pub(crate) sum: u64,
 }
 
 impl Default for Ages {
@@ -35,7 +35,7 @@ impl Ages {
     }
 
     /// Returns the non-empty buckets: the upper bound in seconds, and the number of keys.
-    pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         let counts = self.counts.iter().enumerate().filter(|(_, count)| **count > 0);
         counts.map(|(bucket, count)| (upper(bucket), *count))
     }

@@ -78,7 +78,7 @@ impl Policy {
     }
 
     /// Returns its name.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         Self::NAMES[self as usize]
     }
 
@@ -88,7 +88,7 @@ impl Policy {
     }
 
     /// Returns whether it counts how often keys are used.
-    pub fn is_lfu(self) -> bool {
+    pub(crate) fn is_lfu(self) -> bool {
         matches!(self, AllkeysLfu | VolatileLfu)
     }
 
@@ -98,12 +98,12 @@ impl Policy {
     }
 
     /// Returns whether it evicts only keys that expire.
-    pub fn is_volatile(self) -> bool {
+    pub(crate) fn is_volatile(self) -> bool {
         matches!(self, VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl)
     }
 
     /// Returns whether it depends on how keys are used.
-    pub fn observes_keys(self) -> bool {
+    pub(crate) fn observes_keys(self) -> bool {
         use Policy::{AllkeysLfu, AllkeysLrm, AllkeysLru, AllkeysS3fifo};
         use Policy::{VolatileLfu, VolatileLrm, VolatileLru};
         let any = [AllkeysLru, AllkeysLrm, AllkeysLfu, AllkeysS3fifo];

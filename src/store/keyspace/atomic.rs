@@ -28,7 +28,7 @@ impl Keyspace<'_> {
     /// Evicts what exceeds the limit, and defers further eviction. Returns whether the caller must call
     /// [`Keyspace::resume_eviction`]: not if eviction is deferred already, as for a script in a transaction.
     #[inline]
-    pub fn defer_eviction(&mut self) -> bool {
+    pub(crate) fn defer_eviction(&mut self) -> bool {
         if self.deferred.is_some() {
             return false;
         }
@@ -44,7 +44,7 @@ impl Keyspace<'_> {
 
     /// Evicts for the writes since [`Keyspace::defer_eviction`].
     #[inline]
-    pub fn resume_eviction(&mut self) {
+    pub(crate) fn resume_eviction(&mut self) {
         if let Some(Deferred { bytes: bytes @ 1.., .. }) = self.deferred.take() {
             // If the policy finds nothing to evict, the next write is refused.
             self.evict(0, bytes).ok();

@@ -33,19 +33,19 @@ impl LockSet {
 
     /// Returns the shards for a script whose first key has this hash. With 0, the script has declared no key and may
     /// use any shard.
-    pub fn of_script(hash: u64) -> Self {
+    pub(crate) fn of_script(hash: u64) -> Self {
         let mut wanted = LockSet::default();
         wanted.add_script(hash);
         wanted
     }
 
     /// Adds the key with this hash.
-    pub fn add_key(&mut self, hash: u64) {
+    pub(crate) fn add_key(&mut self, hash: u64) {
         self.shards |= 1 << shard_index(hash);
     }
 
     /// Adds what a script needs: see [`LockSet::of_script`].
-    pub fn add_script(&mut self, hash: u64) {
+    pub(crate) fn add_script(&mut self, hash: u64) {
         if hash == 0 {
             self.shards = ALL;
         } else {
@@ -70,7 +70,7 @@ impl LockSet {
 
 impl Store {
     /// Locks the shards of `keys`.
-    pub fn lock_keys<'a, 'k>(
+    pub(crate) fn lock_keys<'a, 'k>(
         &'a self,
         db: u8,
         now: u64,
@@ -102,7 +102,7 @@ impl Store {
     ///
     /// # Errors
     /// A script that has run for too long holds the locks.
-    pub fn request_keys<'a, 'k>(
+    pub(crate) fn request_keys<'a, 'k>(
         &'a self,
         db: u8,
         now: u64,
@@ -115,7 +115,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::request_keys`].
-    pub fn request_all(&self, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
+    pub(crate) fn request_all(&self, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
         self.request(LockSet::of_shards(ALL), db, now)
     }
 
@@ -123,7 +123,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::request_keys`].
-    pub fn request_each(&self, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
+    pub(crate) fn request_each(&self, db: u8, now: u64) -> Result<Keyspace<'_>, Busy> {
         drop(self.request_shard(0)?);
         Ok(self.lock_none(db, now))
     }
@@ -155,13 +155,13 @@ impl Store {
     }
 
     /// Locks all shards.
-    pub fn lock_all(&self, db: u8, now: u64) -> Keyspace<'_> {
+    pub(crate) fn lock_all(&self, db: u8, now: u64) -> Keyspace<'_> {
         self.lock_set(db, now, ALL)
     }
 
     /// Locks no shard, for a command without keys.
     #[inline]
-    pub fn lock_none(&self, db: u8, now: u64) -> Keyspace<'_> {
+    pub(crate) fn lock_none(&self, db: u8, now: u64) -> Keyspace<'_> {
         Keyspace::new(Some(self), None, db, now)
     }
 
@@ -185,7 +185,7 @@ impl<'a> Keyspace<'a> {
     ///
     /// # Errors
     /// A script that has run for too long holds the locks. Then no shard is locked.
-    pub fn lock(&mut self, wanted: LockSet) -> Result<(), Busy> {
+    pub(crate) fn lock(&mut self, wanted: LockSet) -> Result<(), Busy> {
         let Some(store) = self.store else { return Ok(()) };
         if wanted.is_several() || wanted.grows() {
             self.several = Some(store.request_several(wanted)?);
@@ -207,7 +207,7 @@ impl<'a> Keyspace<'a> {
     /// # Errors
     /// As [`Keyspace::lock`].
     #[inline(always)]
-    pub fn lock_key(&mut self, hash: u64) -> Result<(), Busy> {
+    pub(crate) fn lock_key(&mut self, hash: u64) -> Result<(), Busy> {
         if self.locked != 0 {
             self.unlock();
         }
@@ -218,20 +218,20 @@ impl<'a> Keyspace<'a> {
     }
 
     /// Returns whether all shards are locked.
-    pub fn holds_all(&self) -> bool {
+    pub(crate) fn holds_all(&self) -> bool {
         self.locked == ALL
     }
 
     /// Switches to a request that needs no shard.
     #[inline]
-    pub fn switch_to_none(&mut self, db: u8, now: u64) {
+    pub(crate) fn switch_to_none(&mut self, db: u8, now: u64) {
         self.release();
         (self.db, self.now) = (db, now);
         self.clear_key();
     }
 
     /// Switches to a script whose first key has this hash, or 0. Returns false if it needs other locks.
-    pub fn switch_to_script(&mut self, db: u8, now: u64, hash: u64) -> bool {
+    pub(crate) fn switch_to_script(&mut self, db: u8, now: u64, hash: u64) -> bool {
         let grows = matches!(self.several, Some(MultiShardGuard::Alone(_)));
         let is_good = self.holds_all() || (grows && hash != 0 && self.holds(hash));
         if is_good {
@@ -243,20 +243,20 @@ impl<'a> Keyspace<'a> {
 
     /// Locks the shard of the key with this hash, for a script.
     #[inline]
-    pub fn include(&mut self, hash: u64) {
+    pub(crate) fn include(&mut self, hash: u64) {
         if !self.holds(hash) {
             self.lock_more(1 << shard_index(hash));
         }
     }
 
     /// Locks all shards, for a script.
-    pub fn include_all(&mut self) {
+    pub(crate) fn include_all(&mut self) {
         self.lock_more(ALL);
     }
 
     /// Locks the shard of a key, unless somebody else has. Returns whether the key is locked now. Any request may do
     /// this, in any order: it does not wait, so it cannot cause a deadlock.
-    pub fn try_include(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn try_include(&mut self, key: &[u8]) -> bool {
         self.store.is_some_and(|store| self.try_include_hash(store.hash(key)))
     }
 

@@ -15,7 +15,7 @@ impl Keyspace<'_> {
     /// # Errors
     /// `OOM` if the shard of the new name has no cell left, or the key would become exempt beyond the ceiling; then
     /// nothing is changed.
-    pub fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<bool, Error> {
+    pub(crate) fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<bool, Error> {
         self.carry(from, self.db, to)
     }
 
@@ -23,7 +23,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// As [`Keyspace::rename`].
-    pub fn move_to(&mut self, key: &[u8], db: u8) -> Result<bool, Error> {
+    pub(crate) fn move_to(&mut self, key: &[u8], db: u8) -> Result<bool, Error> {
         self.carry(key, db, key)
     }
 
@@ -122,7 +122,7 @@ impl Keyspace<'_> {
     }
 
     /// Swaps two databases; all shards must be locked.
-    pub fn swap(&mut self, a: u8, b: u8) {
+    pub(crate) fn swap(&mut self, a: u8, b: u8) {
         let Some(store) = self.store else { return };
         let now = self.now;
         self.close_changes();
@@ -138,7 +138,7 @@ impl Keyspace<'_> {
 
     /// Sets the access history of a key that another server has recorded: seconds since the last use, and the LFU
     /// counter. The policy in force ignores what it does not use.
-    pub fn note_uses(&mut self, key: &[u8], idle_s: Option<u64>, frequency: Option<u8>) {
+    pub(crate) fn note_uses(&mut self, key: &[u8], idle_s: Option<u64>, frequency: Option<u8>) {
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         let Some(handle) = shard.find(hash, db, key, now, &store.budget) else { return };

@@ -6,7 +6,7 @@ use crate::store::eviction::Touch;
 use crate::store::large::{Large, is_slow_to_free};
 use crate::store::tags::Name;
 use crate::store::usage::Key;
-use crate::store::{AnyObject, Effect, Error, Shard, Value, ValueRef, Watch, shard_index};
+use crate::store::{AnyObject, Effect, Error, Shard, ValueRef, Watch, shard_index};
 use std::sync::Arc;
 
 impl Keyspace<'_> {
@@ -14,7 +14,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// The value is of another type.
-    pub fn read<C: Data>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, Error> {
+    pub(crate) fn read<C: Data>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, Error> {
         let (store, now) = (self.store, self.now);
         let Some(((shard, handle), store)) = self.look_up(key).zip(store) else { return Ok(None) };
         match shard.read(handle, now, &store.budget) {
@@ -29,7 +29,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// The value is of another type.
-    pub fn find<C: Data>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, Error> {
+    pub(crate) fn find<C: Data>(&mut self, key: &[u8]) -> Result<Option<C::Ref<'_>>, Error> {
         match self.open(key) {
             Some(ValueRef::Collection(collection)) => {
                 C::of_ref(collection).map(Some).ok_or(Error::WrongType)
@@ -40,10 +40,10 @@ impl Keyspace<'_> {
     }
 
     /// Returns the values of several keys that are read together. A key may occur twice.
-    pub fn read_all<'k>(
+    pub(crate) fn read_all<'k>(
         &mut self,
         keys: impl Iterator<Item = &'k [u8]> + Clone,
-    ) -> Vec<Option<Value<'_>>> {
+    ) -> Vec<Option<ValueRef<'_>>> {
         // First count the accesses and remove expired keys, which needs mutable access.
         let mut reads = Vec::new();
         for key in keys.clone() {
@@ -68,13 +68,13 @@ impl Keyspace<'_> {
         let live = |key| {
             let (shard, handle) = keyspace.entry(key)?;
             let value = shard.is_live(handle, keyspace.now).then_some(handle);
-            Some(shard.entries.opened_together(value?)?.core())
+            shard.entries.opened_together(value?)
         };
         keys.map(live).collect()
     }
 
     /// Adds a key to a watch.
-    pub fn watch(&mut self, key: &[u8], watch: &Arc<Watch>) {
+    pub(crate) fn watch(&mut self, key: &[u8], watch: &Arc<Watch>) {
         // Remove the key now if it has expired: doing so later would touch the watch.
         self.contains(key);
         let (_, hash, db, _) = self.prepare(key);
@@ -85,7 +85,7 @@ impl Keyspace<'_> {
 
     /// Prefetches what lookups of elements will read, if this key is a large collection in any database.
     /// Does nothing if somebody else has locked its shard.
-    pub fn prefetch_elements<'e>(
+    pub(crate) fn prefetch_elements<'e>(
         &self,
         key: &[u8],
         hash: u64,
@@ -105,18 +105,18 @@ impl Keyspace<'_> {
 
     /// Sets the client whose commands change the keys, or 0. Only a client that tracks keys needs to be known: it may
     /// not want to be notified of its own changes.
-    pub fn set_writer(&mut self, client: u64) {
+    pub(crate) fn set_writer(&mut self, client: u64) {
         self.writer = client;
     }
 
     /// Records that a client has read a key and must be notified when it changes.
-    pub fn add_reader(&mut self, key: &[u8], reader: u32) {
+    pub(crate) fn add_reader(&mut self, key: &[u8], reader: u32) {
         let (store, hash, ..) = self.prepare(key);
         self.shard(hash).add_reader(hash, key, reader, &store.budget);
     }
 
     /// Returns the number of elements of a key, or 0 if its value is of another type. Does not count as an access.
-    pub fn elements(&mut self, key: &[u8], kind: Kind) -> usize {
+    pub(crate) fn elements(&mut self, key: &[u8], kind: Kind) -> usize {
         match self.open(key) {
             Some(ValueRef::Collection(collection)) if collection.kind() == kind => collection.len(),
             _ => 0,
@@ -147,7 +147,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// The value is of another type, or the shard has no cell left. Then nothing is changed.
-    pub fn update<C: Data, T>(
+    pub(crate) fn update<C: Data, T>(
         &mut self,
         key: &[u8],
         change: impl FnOnce(&mut C) -> T,
@@ -160,7 +160,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// As [`Keyspace::update`].
-    pub fn try_update<C: Data, T>(
+    pub(crate) fn try_update<C: Data, T>(
         &mut self,
         key: &[u8],
         change: impl FnOnce(&mut C) -> (T, Effect),
@@ -174,7 +174,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// As [`Keyspace::update`].
-    pub fn check_update<C: Data>(&mut self, key: &[u8]) -> Result<(), Error> {
+    pub(crate) fn check_update<C: Data>(&mut self, key: &[u8]) -> Result<(), Error> {
         self.try_update(key, |_: &mut C| ((), Effect::None))
     }
 
@@ -227,7 +227,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// As [`Keyspace::update`].
-    pub fn update_existing<C: Data, T>(
+    pub(crate) fn update_existing<C: Data, T>(
         &mut self,
         key: &[u8],
         change: impl FnOnce(&mut C) -> T,
@@ -239,7 +239,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// As [`Keyspace::update`].
-    pub fn try_update_existing<C: Data, T>(
+    pub(crate) fn try_update_existing<C: Data, T>(
         &mut self,
         key: &[u8],
         change: impl FnOnce(&mut C) -> (T, Effect),
@@ -248,7 +248,7 @@ impl Keyspace<'_> {
     }
 
     /// Frees a collection; a large one after the shards are unlocked.
-    pub fn discard(&mut self, collection: impl Data) {
+    pub(crate) fn discard(&mut self, collection: impl Data) {
         let object = collection.into_object().into();
         if let Some(shard) =
             self.guards.iter_mut().flatten().next().filter(|_| is_slow_to_free(&object))
@@ -261,7 +261,12 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// The shard has no cell left. Then nothing is changed.
-    pub fn put_object(&mut self, key: &[u8], object: Object, expiry: u64) -> Result<(), Error> {
+    pub(crate) fn put_object(
+        &mut self,
+        key: &[u8],
+        object: Object,
+        expiry: u64,
+    ) -> Result<(), Error> {
         self.put_any(key, object.into(), expiry)
     }
 

@@ -38,14 +38,14 @@ impl Keyspace<'_> {
 
     /// Returns whether a write of `bytes` bytes fits without [`Keyspace::make_room`].
     #[inline(always)]
-    pub fn has_room(&self, bytes: usize) -> bool {
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
         self.store
             .is_none_or(|store| !store.pool.is_crowded() && store.budget.excess(needed(bytes)) == 0)
             && !self.is_near_ceiling(bytes)
     }
 
     /// Returns whether a locked shard takes half of the cache's memory, as it does with a collection that large.
-    pub fn has_large_shard(&self) -> bool {
+    pub(crate) fn has_large_shard(&self) -> bool {
         let Some(store) = self.store.filter(|store| store.budget.limit() > 0) else { return false };
         let mut sizes =
             self.guards.iter().flatten().map(|it| it.charged.saturating_sub(it.exempt_bytes()));
@@ -58,7 +58,7 @@ impl Keyspace<'_> {
     /// # Errors
     /// Out of memory if it could not.
     #[inline]
-    pub fn check_growth(&mut self, key: &[u8], bytes: usize) -> Result<(), Error> {
+    pub(crate) fn check_growth(&mut self, key: &[u8], bytes: usize) -> Result<(), Error> {
         self.has_skipped = false;
         let excess = self.store.map_or(0, |store| store.budget.excess(needed(bytes)));
         if excess == 0 || self.admits_all {
@@ -101,7 +101,7 @@ impl Keyspace<'_> {
     ///
     /// # Errors
     /// As [`Keyspace::make_room`].
-    pub fn free_room(&mut self, need: usize) -> Result<(), Error> {
+    pub(crate) fn free_room(&mut self, need: usize) -> Result<(), Error> {
         self.evict(need, need)
     }
 
@@ -177,7 +177,7 @@ impl Keyspace<'_> {
 
     /// Frees what takes long without unlocking the shards: for a script, which may replace large values for as long as
     /// it runs.
-    pub fn free_garbage(&mut self) {
+    pub(crate) fn free_garbage(&mut self) {
         let mut garbage = std::mem::take(&mut self.garbage);
         for shard in self.guards.iter_mut().flatten().filter(|it| !it.garbage.is_empty()) {
             shard.entries.compressed.segments.forget_fetched();

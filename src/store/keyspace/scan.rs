@@ -2,7 +2,7 @@
 //! continue at another node after its slot has moved.
 
 use super::walk::visit_bucket;
-use super::{KeyVisitor, Keyspace, Visitor};
+use super::{Keyspace, Visitor};
 use crate::slot::{Rules, SLOTS};
 use crate::store::index::{POSITION_IN_SLOT_BITS, position_of};
 use crate::store::sweep::{BUCKETS_PER_STEP, ScanCursor};
@@ -30,7 +30,7 @@ const UNRULED: u64 = 1 << 52;
 /// Other rules of `colocate` may put keys behind a cursor, so its scan has to begin anew. Once a cluster has changed them,
 /// bit 51 is 0, and the four bits below it tell the rules apart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SlotCursor {
+pub(crate) struct SlotCursor {
     /// [`SLOTS`] at the end.
     slot: u16,
     position: u32,
@@ -43,12 +43,12 @@ impl SlotCursor {
     }
 
     /// Returns the slot at which a cursor continues.
-    pub fn slot_of(cursor: u64) -> u16 {
+    pub(crate) fn slot_of(cursor: u64) -> u16 {
         (cursor >> POSITION_IN_SLOT_BITS) as u16 % SLOTS as u16
     }
 
     /// Parses a cursor. One that another store has issued continues at the beginning of its slot.
-    pub fn decode(cursor: u64, store: &Store) -> Self {
+    pub(crate) fn decode(cursor: u64, store: &Store) -> Self {
         let slot = Self::slot_of(cursor);
         let is_own = store.scanned.epochs_of(slot).any(|epoch| cursor >> MARK_AT == mark(epoch));
         let position = if is_own { cursor as u32 % (1 << POSITION_IN_SLOT_BITS) } else { 0 };
@@ -62,7 +62,7 @@ impl SlotCursor {
     }
 
     /// Returns the cursor for a client, which is 0 only at the end.
-    pub fn encode(self, store: &Store) -> u64 {
+    pub(crate) fn encode(self, store: &Store) -> u64 {
         let Some(slot) = self.slot() else { return 0 };
         // At the beginning of a slot, which may be one of another store, the epoch does not matter.
         let epoch = store.scanned.epochs_of(slot).max().unwrap_or(0);
@@ -70,7 +70,7 @@ impl SlotCursor {
     }
 
     /// Returns the current slot, or `None` at the end.
-    pub fn slot(self) -> Option<u16> {
+    pub(crate) fn slot(self) -> Option<u16> {
         (usize::from(self.slot) < SLOTS).then_some(self.slot)
     }
 }
@@ -93,15 +93,10 @@ fn rules_mark() -> Option<u64> {
 impl Keyspace<'_> {
     /// Visits the keys of the database in the next few buckets of the cursor's slot, even if it is hidden. Advances to
     /// the next slot after the last bucket. The store must be one by slot ([`Store::by_slot`]).
-    pub fn visit_in_slot(&mut self, cursor: &mut SlotCursor, visitor: &mut impl Visitor) {
-        self.visit_keys_in_slot(cursor, visitor);
-    }
-
-    /// Does the same for any visitor.
     pub(crate) fn visit_keys_in_slot(
         &mut self,
         cursor: &mut SlotCursor,
-        visitor: &mut impl KeyVisitor,
+        visitor: &mut impl Visitor,
     ) {
         let Some(slot) = cursor.slot() else { return };
         let (db, now, first) = (self.db, self.now, position_of(slot));
@@ -137,7 +132,7 @@ impl Keyspace<'_> {
 mod tests {
     use super::*;
     use crate::slot::SlotSet;
-    use crate::store::{Expiry, Policy, Visited};
+    use crate::store::{Expiry, Glimpse, Policy};
     use proptest::prelude::*;
     use std::collections::HashSet;
 
@@ -145,7 +140,7 @@ mod tests {
     struct Names(Vec<Vec<u8>>);
 
     impl Visitor for Names {
-        fn visit(&mut self, visited: Visited<'_>) {
+        fn visit(&mut self, visited: Glimpse<'_>) {
             self.0.push(visited.key.to_vec());
         }
 
@@ -169,7 +164,7 @@ mod tests {
         loop {
             let (store, before) = (&stores[(done / steps).min(stores.len() - 1)], names.0.len());
             let mut position = SlotCursor::decode(cursor, store);
-            store.lock_none(0, 1).visit_in_slot(&mut position, &mut names);
+            store.lock_none(0, 1).visit_keys_in_slot(&mut position, &mut names);
             done += usize::from(names.0.len() > before);
             cursor = position.encode(store);
             assert!(cursor < 1 << 53);

@@ -1,7 +1,7 @@
 //! The keys of one hash slot. On a store by slot, these take time proportional to their number, on others to that of all
 //! keys.
 
-use super::{Glimpse, KeyVisitor, Keyspace};
+use super::{Glimpse, Keyspace, Visitor};
 use crate::slot::SlotSet;
 use crate::store::SHARDS;
 use crate::store::sweep::ScanCursor;
@@ -12,7 +12,7 @@ struct Names {
     most: usize,
 }
 
-impl KeyVisitor for Names {
+impl Visitor for Names {
     fn visit(&mut self, visited: Glimpse<'_>) {
         if self.keys.len() < self.most {
             self.keys.push(visited.key.to_vec());
@@ -27,7 +27,7 @@ impl KeyVisitor for Names {
 /// Counts keys.
 struct Count(u64);
 
-impl KeyVisitor for Count {
+impl Visitor for Count {
     fn visit(&mut self, _: Glimpse<'_>) {
         self.0 += 1;
     }
@@ -39,7 +39,7 @@ impl KeyVisitor for Count {
 
 impl Keyspace<'_> {
     /// Returns up to `most` keys of a slot in the database, unless the slot is hidden.
-    pub fn keys_in_slot(&mut self, slot: u16, most: usize) -> Vec<Vec<u8>> {
+    pub(crate) fn keys_in_slot(&mut self, slot: u16, most: usize) -> Vec<Vec<u8>> {
         let mut names = Names { keys: Vec::new(), most };
         self.visit_slot(slot, &mut names, |names| names.keys.len() < most);
         names.keys
@@ -47,7 +47,7 @@ impl Keyspace<'_> {
 
     /// Returns the number of keys of a slot in the database, or 0 if the slot is hidden. Like DBSIZE, it may include
     /// expired keys.
-    pub fn count_in_slot(&mut self, slot: u16) -> u64 {
+    pub(crate) fn count_in_slot(&mut self, slot: u16) -> u64 {
         let db = self.db;
         let known = self.with_shard(usize::from(slot) % SHARDS, |_, shard| {
             // The index does not distinguish databases.
@@ -67,7 +67,7 @@ impl Keyspace<'_> {
         shown.is_none_or(|shown| shown.has(slot))
     }
 
-    fn visit_slot<V: KeyVisitor>(&mut self, slot: u16, visitor: &mut V, more: impl Fn(&V) -> bool) {
+    fn visit_slot<V: Visitor>(&mut self, slot: u16, visitor: &mut V, more: impl Fn(&V) -> bool) {
         if self.store.is_none() || !self.shows(slot) {
             return;
         }

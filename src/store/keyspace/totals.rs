@@ -24,14 +24,14 @@ impl Keyspace<'_> {
     }
 
     /// Returns the memory of entries and index, without large values.
-    pub fn cells(&self) -> Cells {
+    pub(crate) fn cells(&self) -> Cells {
         let mut used = 0;
         self.each(|_, shard| used += shard.cell_bytes());
         Cells { used, committed: self.store.map_or(0, |store| store.pool.committed()) }
     }
 
     /// Returns the number of bytes that are neither keys nor values.
-    pub fn overhead(&self) -> usize {
+    pub(crate) fn overhead(&self) -> usize {
         let mut sum = 0;
         self.each(|_, shard| sum += shard.overhead());
         sum
@@ -75,7 +75,7 @@ impl Keyspace<'_> {
 
     /// Returns the number of hashes in a database that have fields which expire. Hidden ones count until they are
     /// removed.
-    pub fn expiring_hashes(&self, db: u8) -> u64 {
+    pub(crate) fn expiring_hashes(&self, db: u8) -> u64 {
         let mut sum = 0;
         self.each(|_, shard| sum += shard.upkeep.expiring(shard.tags.of(db)));
         sum
@@ -83,14 +83,14 @@ impl Keyspace<'_> {
 
     /// Returns the number of keys in some hash slots, of all databases. On a store that is not by slot, returns the
     /// number of all keys.
-    pub fn keys_of(&self, slots: &SlotSet) -> u64 {
+    pub(crate) fn keys_of(&self, slots: &SlotSet) -> u64 {
         let mut sum = 0;
         self.each(|index, shard| sum += shard.keys_of(index, slots) as u64);
         sum
     }
 
     /// Returns the counters of the store.
-    pub fn stats(&self) -> ShardStats {
+    pub(crate) fn stats(&self) -> ShardStats {
         let mut sum = ShardStats::default();
         self.each(|_, shard| {
             sum.hits += shard.stats.hits;
@@ -105,7 +105,7 @@ impl Keyspace<'_> {
     }
 
     /// Returns the idle times of evicted keys.
-    pub fn ages(&self) -> Ages {
+    pub(crate) fn ages(&self) -> Ages {
         let mut sum = Ages::default();
         self.each(|_, shard| sum.add(&shard.ages));
         sum
@@ -117,12 +117,12 @@ impl Keyspace<'_> {
     }
 
     /// Reports the reads so far to the miss-ratio curve.
-    pub fn report_reads(&mut self) {
+    pub(crate) fn report_reads(&mut self) {
         self.each_mut(Shard::report_reads);
     }
 
     /// Sets the counters to zero.
-    pub fn reset_stats(&mut self) {
+    pub(crate) fn reset_stats(&mut self) {
         self.each_mut(|shard| {
             shard.stats = ShardStats { changes: shard.stats.changes, ..ShardStats::default() };
             (shard.ages, shard.reported_reads) = (Ages::default(), (0, 0));

@@ -1,9 +1,9 @@
 //! Operations on all keys of a database. If no shards are locked, they lock one after another, each only briefly.
 
-use super::{Keyspace, Outline, View};
+use super::{Keyspace, Outline};
 use crate::slot::{SlotSet, slot_of};
 use crate::store::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
-use crate::store::value::{Str, Value, ValueType};
+use crate::store::value::{Str, ValueType};
 use crate::store::{Budget, SHARDS, Shard, Store};
 use smallvec::SmallVec;
 
@@ -12,23 +12,7 @@ const DRAWS_MAX: usize = 64;
 /// A walk collects this many keys, and picks one at random.
 const CANDIDATES: usize = 16;
 
-/// A key that a walk visits.
-pub struct Visited<'a> {
-    /// Its name.
-    pub key: Str<'a>,
-    /// Its value.
-    pub value: Value<'a>,
-    glimpse: Glimpse<'a>,
-}
-
-impl<'a> Visited<'a> {
-    /// Returns its value and metadata.
-    pub fn view(&self) -> View<'a> {
-        self.glimpse.outline().with(self.value.into()).core()
-    }
-}
-
-/// The same, without decompressing its value.
+/// A key that a walk visits. Its value is neither decompressed nor read from disk.
 #[derive(Clone, Copy)]
 pub(crate) struct Glimpse<'a> {
     pub(crate) key: Str<'a>,
@@ -59,33 +43,13 @@ impl<'a> Glimpse<'a> {
 }
 
 /// Receives the keys of a walk.
-pub trait Visitor {
+pub(crate) trait Visitor {
     /// Called for each key.
-    fn visit(&mut self, visited: Visited<'_>);
+    fn visit(&mut self, glimpse: Glimpse<'_>);
 
     /// Returns whether to visit another bucket. `passed` is the number of entries in the last one, of all databases,
     /// plus one.
     fn continues(&mut self, passed: usize) -> bool;
-}
-
-/// A [`Visitor`] that does not need each value.
-pub(crate) trait KeyVisitor {
-    fn visit(&mut self, glimpse: Glimpse<'_>);
-
-    fn continues(&mut self, passed: usize) -> bool;
-}
-
-impl<V: Visitor> KeyVisitor for V {
-    fn visit(&mut self, glimpse: Glimpse<'_>) {
-        let mut opened = Default::default();
-        if let Some(value) = glimpse.shard.entries.lazy(glimpse.handle).open(&mut opened) {
-            Visitor::visit(self, Visited { key: glimpse.key, value: value.core(), glimpse });
-        }
-    }
-
-    fn continues(&mut self, passed: usize) -> bool {
-        Visitor::continues(self, passed)
-    }
 }
 
 /// Visits the wanted keys of a database in the next bucket, and advances. Returns the argument for
@@ -96,7 +60,7 @@ pub(super) fn visit_bucket(
     scan_at: &mut ScanCursor,
     (db, now): (u8, u64),
     is_wanted: impl Fn(&[u8]) -> bool,
-    visitor: &mut impl KeyVisitor,
+    visitor: &mut impl Visitor,
 ) -> usize {
     let mut passed = 1;
     scan_at.bucket(shard, |shard, handle| {
@@ -116,7 +80,7 @@ pub(super) fn visit_bucket(
 /// Candidates for a random key.
 struct Names<'a>(&'a mut Vec<Vec<u8>>);
 
-impl KeyVisitor for Names<'_> {
+impl Visitor for Names<'_> {
     fn visit(&mut self, visited: Glimpse<'_>) {
         self.0.push(visited.key.to_vec());
     }
@@ -127,7 +91,7 @@ impl KeyVisitor for Names<'_> {
 }
 
 /// The search for a random key.
-pub struct RandomKey {
+pub(crate) struct RandomKey {
     /// Shards that have keys of the database and have not been searched.
     shards: Vec<usize>,
     scan_at: Option<ScanCursor>,
@@ -154,50 +118,20 @@ impl Keyspace<'_> {
         Some(done)
     }
 
-    /// Visits the keys of the database in the bucket at a SCAN cursor, and returns the next cursor. Needs all shards.
-    pub(crate) fn read_bucket(&self, cursor: u64, mut visit: impl FnMut(&[u8], Value<'_>)) -> u64 {
-        let at = ScanCursor::of_cursor(cursor);
-        let Some(Some(shard)) = self.guards.get(at.shard()) else { return 0 };
-        let next = shard.index.scan(at.position(), &shard.entries, |handle| {
-            if shard.is_in(handle, self.db, self.now)
-                && let Some(value) = shard.entries.lazy(handle).open(&mut Default::default())
-            {
-                visit(shard.entries.key(handle), value.core());
-            }
-        });
-        next.map_or(ScanCursor::start_of(at.shard() + 1), |next| ScanCursor::at(at.shard(), next))
-            .cursor()
-    }
-
     /// Visits the keys of the database in the next few buckets, with one shard locked for less than 0.1 ms. Hidden keys
     /// are skipped.
-    pub fn visit(&mut self, scan_at: &mut ScanCursor, visitor: &mut impl Visitor) {
-        self.visit_keys(scan_at, visitor);
-    }
-
-    /// Does the same for any visitor.
-    pub(crate) fn visit_keys(&mut self, scan_at: &mut ScanCursor, visitor: &mut impl KeyVisitor) {
+    pub(crate) fn visit_keys(&mut self, scan_at: &mut ScanCursor, visitor: &mut impl Visitor) {
         let shown = self.store.and_then(|store| store.events.hidden.shown());
         self.visit_keys_of(scan_at, shown.as_deref(), visitor);
     }
 
-    /// Does the same with only the keys of some hash slots, even if they are hidden. On a store by slot, it takes time
-    /// proportional to their number.
-    pub fn visit_slots(
-        &mut self,
-        scan_at: &mut ScanCursor,
-        slots: &SlotSet,
-        visitor: &mut impl Visitor,
-    ) {
-        self.visit_keys_of(scan_at, Some(slots), visitor);
-    }
-
-    /// Does the same for any visitor; `None` stands for all slots.
+    /// Does the same with only the keys of some hash slots, even if they are hidden; `None` stands for all slots. On a store
+    /// by slot, this takes time proportional to the number of those keys.
     pub(crate) fn visit_keys_of(
         &mut self,
         scan_at: &mut ScanCursor,
         slots: Option<&SlotSet>,
-        visitor: &mut impl KeyVisitor,
+        visitor: &mut impl Visitor,
     ) {
         let Some(store) = self.store else { return };
         let limit = Limit::new(store, slots);
@@ -225,7 +159,7 @@ impl Keyspace<'_> {
 
     /// Flushes a database, or all of them, at once, with all shards locked. Returns false if nothing was flushed,
     /// because entries of earlier flushes must be removed first; each call removes some of them.
-    pub fn try_flush(&mut self, db: Option<u8>) -> bool {
+    pub(crate) fn try_flush(&mut self, db: Option<u8>) -> bool {
         let Some(store) = self.store else { return true };
         if self.locked == 0 {
             return store.lock_all(self.db, self.now).try_flush(db);
@@ -250,12 +184,12 @@ impl Keyspace<'_> {
     }
 
     /// Removes some entries of flushed databases from a shard. Returns whether there are more.
-    pub fn sweep_dead(&mut self, shard: usize) -> bool {
+    pub(crate) fn sweep_dead(&mut self, shard: usize) -> bool {
         self.with_shard(shard, |store, shard| shard.sweep_dead(&store.budget)).unwrap_or(false)
     }
 
     /// Begins to search for a random key of the database.
-    pub fn random_key(&mut self) -> RandomKey {
+    pub(crate) fn random_key(&mut self) -> RandomKey {
         let db = self.db;
         let mut weighed: Vec<(usize, u64)> = (0..SHARDS)
             .filter_map(|index| {
@@ -285,7 +219,7 @@ impl Keyspace<'_> {
     }
 
     /// Continues the search, with one shard locked for about 0.1 ms at most. Returns `Some` when it is over.
-    pub fn search(&mut self, random: &mut RandomKey) -> Option<Option<Vec<u8>>> {
+    pub(crate) fn search(&mut self, random: &mut RandomKey) -> Option<Option<Vec<u8>>> {
         let Some(&index) = random.shards.last() else { return Some(None) };
         let (db, now) = (self.db, self.now);
         let Some(mut scan_at) = random.scan_at else {

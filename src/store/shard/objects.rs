@@ -261,7 +261,7 @@ impl Shard {
         let mut removed = Vec::new();
         let expired = self.alter(name, handle, false, now, budget, |object| {
             let Object::Hash(hash) = object.collection_mut()? else { return None };
-            let fields = hash.expire_due_with(now, most, |field| {
+            let fields = hash.expire_due(now, most, |field| {
                 removed.extend(journaled.or(notified).map(|_| field.to_vec()));
             });
             Some(((fields, hash.as_ref().len()), Effect::of(fields > 0)))

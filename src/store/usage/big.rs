@@ -2,6 +2,7 @@
 
 use super::Key;
 use crate::collections::Kind;
+use crate::store::ValueType;
 
 /// Number of keys kept.
 const KEYS_MAX: usize = 32;
@@ -10,24 +11,24 @@ const KEY_BYTES_MAX: usize = 1024;
 
 /// A key with a large value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BigKey {
+pub(crate) struct BigKey {
     /// The key.
-    pub key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     /// Its database.
-    pub db: u8,
+    pub(crate) db: u8,
     /// Size and type of its value.
-    pub size: Size,
+    pub(crate) size: Size,
 }
 
 /// The size of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Size {
+pub(crate) struct Size {
     /// Bytes charged for the key.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// Its type.
-    pub kind: Kind,
+    pub(crate) kind: ValueType,
     /// The number of its elements; 0 for a string.
-    pub elements: u64,
+    pub(crate) elements: u64,
 }
 
 /// The biggest keys. They may have been deleted or changed since.
@@ -51,7 +52,7 @@ impl BigKeys {
         {
             self.keys.swap_remove(at);
         }
-        let size = Size { bytes, kind: Kind::String, elements: 0 };
+        let size = Size { bytes, kind: ValueType::Core(Kind::String), elements: 0 };
         self.keys.push(BigKey { key: key.name.to_vec(), db: key.db, size });
     }
 

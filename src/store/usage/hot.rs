@@ -11,13 +11,13 @@ const TELLING: u64 = 1000;
 
 /// A frequently used key.
 #[derive(Clone, Debug, PartialEq)]
-pub struct HotKey {
+pub(crate) struct HotKey {
     /// Its first 128 bytes.
-    pub key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     /// Its accesses within about two minutes, estimated from the sample.
-    pub uses: u64,
+    pub(crate) uses: u64,
     /// Its share of all accesses within that time.
-    pub share: f64,
+    pub(crate) share: f64,
 }
 
 struct Counted {

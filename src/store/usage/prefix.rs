@@ -9,11 +9,11 @@ const PREFIX_BYTES_MAX: usize = 64;
 /// Stands for keys without a prefix.
 const NONE: &[u8] = b"(none)";
 /// Stands for all prefixes that are not counted separately.
-pub const OTHER: &[u8] = b"(other)";
+pub(crate) const OTHER: &[u8] = b"(other)";
 
 /// What ends a prefix: up to seven bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Separator {
+pub(crate) struct Separator {
     bytes: [u8; 7],
     len: u8,
 }
@@ -26,10 +26,10 @@ impl Default for Separator {
 
 impl Separator {
     /// Longest separator, in bytes.
-    pub const MAX: usize = 7;
+    pub(crate) const MAX: usize = 7;
 
     /// Creates a separator, truncated to seven bytes. With an empty one, no key has a prefix.
-    pub fn new(text: &[u8]) -> Self {
+    pub(crate) fn new(text: &[u8]) -> Self {
         let len = text.len().min(Self::MAX);
         let mut bytes = [0; Self::MAX];
         bytes[..len].copy_from_slice(&text[..len]);
@@ -47,7 +47,7 @@ impl Separator {
     }
 
     /// Returns the prefix under which a key is counted.
-    pub fn prefix_of<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+    pub(crate) fn prefix_of<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         let separator = &self.bytes[..usize::from(self.len)];
         let window = &key[..key.len().min(PREFIX_BYTES_MAX + separator.len())];
         let end = match separator {
@@ -61,15 +61,15 @@ impl Separator {
 
 /// How often the keys of a prefix were used.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
-pub struct PrefixUse {
+pub(crate) struct PrefixUse {
     /// Reads that found their key.
-    pub hits: u64,
+    pub(crate) hits: u64,
     /// Reads that did not.
-    pub misses: u64,
+    pub(crate) misses: u64,
     /// Writes.
-    pub writes: u64,
+    pub(crate) writes: u64,
     /// Keys that were evicted.
-    pub evicted: u64,
+    pub(crate) evicted: u64,
 }
 
 impl PrefixUse {
@@ -86,7 +86,7 @@ impl PrefixUse {
 }
 
 /// Values for a bounded number of prefixes. In a list, as only few prefixes are common, and these move to its front.
-pub struct ByPrefix<T>(Vec<(Box<[u8]>, T)>);
+pub(crate) struct ByPrefix<T>(Vec<(Box<[u8]>, T)>);
 
 impl<T> Default for ByPrefix<T> {
     fn default() -> Self {
@@ -98,7 +98,7 @@ impl<T: Default> ByPrefix<T> {
     /// Returns the value for a prefix. If there are too many prefixes, a new one replaces that with the lowest weight,
     /// whose value is passed to `leave`: common prefixes are kept, and nothing is lost from the totals (Space-Saving,
     /// Metwally et al., ICDT 2005, without its inherited counts).
-    pub fn find(
+    pub(crate) fn find(
         &mut self,
         prefix: &[u8],
         weight: impl Fn(&T) -> u64,
@@ -125,7 +125,7 @@ impl<T: Default> ByPrefix<T> {
     }
 
     /// Returns the prefixes with their values.
-    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> {
         self.0.iter().map(|(prefix, kept)| (&**prefix, kept))
     }
 }

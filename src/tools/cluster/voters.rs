@@ -20,7 +20,7 @@ const LONGEST: Duration = Duration::from_millis(ORDER_MS);
 
 /// A change of the voters.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     /// Make coordinators voters.
     Add,
     /// Remove a voter.

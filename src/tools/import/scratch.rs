@@ -8,7 +8,7 @@ pub(super) use crate::command::Scratch;
 use crate::dump::rdb::{Key, Record};
 use crate::dump::{Frozen, encode_for_node};
 use crate::resp::{ArgsBuf, Proto};
-use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, ScanCursor};
+use crate::store::{DATABASES_MAX, Glimpse, ScanCursor, Visitor};
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 
@@ -87,7 +87,7 @@ struct Keys {
     found: Vec<Found>,
 }
 
-impl KeyVisitor for Keys {
+impl Visitor for Keys {
     fn visit(&mut self, visited: Glimpse<'_>) {
         let view = visited.outline();
         self.found.push(Found {

@@ -3,8 +3,9 @@
 use super::super::harness::{Cluster, Member};
 use super::super::{standbys, warm};
 use crate::util::{Conn, EVENTUALLY, Value, ok, prove, wait_for};
-use larder::cluster::{Secret, slot_of};
+use larder::cluster::Secret;
 use larder::membership::ClusterKey;
+use larder::slot::slot_of;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 

@@ -61,7 +61,7 @@ fn large_slots_go_to_the_node_that_has_room() {
         let mut cluster = start(3, &["--maxmemory", "20mb", "--maxmemory-policy", policy]);
         let (mut keys, mut conn) = (cluster.owned_keys("key", 20), cluster.conn());
         // By the shares, each of the other nodes would get one of the lists.
-        keys[0].sort_by_key(|key| larder::cluster::slot_of(key.as_bytes()));
+        keys[0].sort_by_key(|key| larder::slot::slot_of(key.as_bytes()));
         let lists = [(&keys[0][0], 5), (&keys[0][19], 5), (&keys[1][0], 16)];
         let lists = lists.map(|(key, megabytes)| (format!("{{{key}}}:list"), megabytes));
         lists.iter().for_each(|(name, megabytes)| store_list(&cluster, name, *megabytes));
@@ -83,7 +83,7 @@ fn a_small_node_that_joins_gets_other_slots_than_a_large_one() {
     let cluster = start(1, &["--maxmemory", "12mb"]);
     // The last slots move first.
     let mut names = (0..).map(|number| format!("list:{number}"));
-    let name = names.find(|name| larder::cluster::slot_of(name.as_bytes()) > 16_000).unwrap();
+    let name = names.find(|name| larder::slot::slot_of(name.as_bytes()) > 16_000).unwrap();
     store_list(&cluster, &name, 6);
     let small = cluster.home.node(&[&cluster.authority().control], &["--maxmemory", "4mb"]);
     wait_for("the new node has its share", || {

@@ -131,7 +131,8 @@ fn successors_chain_and_count_as_moves() {
     assert_eq!(last.successor(id(1), last.epoch), None);
     let [first, last] =
         [&first, last].map(|table| SlotTable::of_table(table, |_| false, |_| Route::To(0)));
-    assert!(last.has_moved(0, &first) && last.has_new_owners(&first) && last.hides_moves(&first));
+    let moves = last.moves_since(&first);
+    assert!(moves.has_moved(0) && moves.has_new_owners() && moves.are_hidden());
 }
 
 /// It has the only complete copy of the slots if their handover has failed, even though the release names another node.

@@ -70,7 +70,7 @@ pub(crate) fn delex(
     if !matches!(args.len(), 2 | 4) {
         return Err(Error::arity("delex"));
     }
-    let holds = match (cx.keyspace.inspect(key(args), Access::Write), args.get(3)) {
+    let holds = match (cx.keyspace.view(key(args), Access::Write), args.get(3)) {
         (Some(view), Some(given)) => {
             let string = view.value.string().map_err(|_| NO_STRING)?;
             Comparison::of_option(args.at(2)).ok_or(UNKNOWN)?.holds(Some(&*string), given)?
@@ -86,7 +86,7 @@ pub(crate) fn delifeq(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let holds = match cx.keyspace.inspect(key(args), Access::Write) {
+    let holds = match cx.keyspace.view(key(args), Access::Write) {
         Some(view) => *view.value.string()? == *args.at(2),
         None => false,
     };

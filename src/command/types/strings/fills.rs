@@ -89,7 +89,7 @@ pub(crate) fn leaseget(
         && cx.keyspace.outline(key, Access::Measure).is_none()
         && fills.of(db, key, now).await_end();
     let access = if waits { Access::Measure } else { Access::Read };
-    let (value, is_due) = match cx.keyspace.inspect(key, access) {
+    let (value, is_due) = match cx.keyspace.view(key, access) {
         Some(view) => {
             let is_due = view.expires_at.is_some_and(|at| at <= now + options.refresh_ms);
             (Some(view.value.string()?), is_due)

@@ -101,7 +101,7 @@ impl<'a> Options<'a> {
             Condition::IfAbsent => Ok(!is_taken(cx, key)),
             Condition::IfPresent => Ok(cx.keyspace.contains(key)),
             Condition::IfValue(comparison) => {
-                let view = cx.keyspace.inspect(key, Access::Write);
+                let view = cx.keyspace.view(key, Access::Write);
                 let value = view.map(|view| view.value.string()).transpose()?;
                 comparison.holds(value.as_deref(), self.compared)
             }

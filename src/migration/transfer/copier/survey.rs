@@ -10,7 +10,7 @@ use crate::migration::transfer::target::REPLY_MAX;
 use crate::replication::pace::Pace;
 use crate::resp::{ErrorCode, Socket};
 use crate::server::Server;
-use crate::store::{DATABASES_MAX, Glimpse, KeyVisitor, ScanCursor, Store};
+use crate::store::{DATABASES_MAX, Glimpse, ScanCursor, Store, Visitor};
 use anyhow::{Result, ensure};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ impl Sizes {
 /// Adds the keys of a walk to the sizes that they have in a room.
 struct Measure(Sizes, Room);
 
-impl KeyVisitor for Measure {
+impl Visitor for Measure {
     fn visit(&mut self, visited: Glimpse<'_>) {
         let Measure(sizes, room) = self;
         sizes.0[usize::from(slot_of(&visited.key))] += room.size_of_copy(&visited);

@@ -31,7 +31,7 @@ struct Interest {
 
 /// The position of a waiter among those of its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Position {
+pub(crate) struct Position {
     interest: Arc<Interest>,
     /// [`NEWCOMER`] plus the time of its arrival. It is lower for a notice that is requested again: its client has had
     /// its turn, but somebody else has taken the element, so it goes before those that have not.
@@ -40,12 +40,12 @@ pub struct Position {
 
 impl Position {
     /// Returns the database of the key.
-    pub fn db(&self) -> u8 {
+    pub(crate) fn db(&self) -> u8 {
         self.interest.db
     }
 
     /// Returns what the client waits for.
-    pub fn need(&self) -> &Need {
+    pub(crate) fn need(&self) -> &Need {
         &self.interest.need
     }
 
@@ -54,7 +54,7 @@ impl Position {
     }
 
     /// Returns the position behind all waiters with the same database and need.
-    pub fn behind_same_interest(&self) -> Self {
+    pub(crate) fn behind_same_interest(&self) -> Self {
         Position { interest: self.interest.clone(), order: u64::MAX }
     }
 }

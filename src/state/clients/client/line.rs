@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 impl Client {
     /// Returns the line of CLIENT LIST, without a line break. `commands` are those of the server.
-    pub fn describe(&self, now: u64, commands: &[Entry]) -> String {
+    pub(crate) fn describe(&self, now: u64, commands: &[Entry]) -> String {
         let text = self.text().as_deref().cloned().unwrap_or_default();
         let command = commands.get(self.command.load(Relaxed) as usize);
         let (query, output) = self.buffers();

@@ -17,12 +17,12 @@ pub(super) struct Text {
 
 impl Client {
     /// Sets the connection's name. An empty one removes it.
-    pub fn set_name(&self, name: String) {
+    pub(crate) fn set_name(&self, name: String) {
         self.change_text(|text| text.name = name);
     }
 
     /// Returns the connection's name, empty if it has none.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.text().as_ref().map(|text| text.name.clone()).unwrap_or_default()
     }
 
@@ -32,7 +32,7 @@ impl Client {
     }
 
     /// Sets the name or the version of the client library.
-    pub fn set_library(&self, is_name: bool, value: String) {
+    pub(crate) fn set_library(&self, is_name: bool, value: String) {
         self.change_text(|text| {
             *(if is_name { &mut text.lib_name } else { &mut text.lib_ver }) = value;
         });

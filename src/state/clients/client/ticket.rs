@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 
 /// The result of waiting.
-pub enum Ended {
+pub(crate) enum Ended {
     /// The request was served with this reply.
     Served(Output),
     /// The timeout has expired.
@@ -41,7 +41,7 @@ enum State {
 
 /// The ticket of a blocked request. It is small, as thousands of clients may be blocked.
 #[derive(Default)]
-pub struct Ticket {
+pub(crate) struct Ticket {
     state: Mutex<State>,
     /// Whether it has to retry. Apart from the state, which is locked while a command runs: that may call the ticket.
     is_called: AtomicBool,
@@ -57,7 +57,7 @@ pub struct Ticket {
 }
 
 /// The time for which a coordinator waits for replies.
-pub(crate) trait Lease: Send + Sync + std::panic::RefUnwindSafe {
+pub(crate) trait Lease: Send + Sync {
     fn lasts(&self) -> bool;
 }
 
@@ -115,12 +115,12 @@ impl Ticket {
     }
 
     /// Returns whether the request is still blocked.
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         matches!(*self.state(), State::Waiting)
     }
 
     /// Serves the request, if it is still blocked and `serve` returns a reply. Returns whether it was served.
-    pub fn serve(&self, serve: impl FnOnce() -> Option<Output>) -> bool {
+    pub(crate) fn serve(&self, serve: impl FnOnce() -> Option<Output>) -> bool {
         let mut state = self.state();
         if !matches!(*state, State::Waiting) {
             return false;
@@ -140,7 +140,7 @@ impl Ticket {
     }
 
     /// Makes the request retry by itself.
-    pub fn call(&self) {
+    pub(crate) fn call(&self) {
         self.is_called.store(true, Relaxed);
         self.wake();
     }
@@ -157,17 +157,17 @@ impl Ticket {
     }
 
     /// Ends the ticket because of CLIENT UNBLOCK. Returns whether the request was blocked.
-    pub fn unblock(&self, with_error: bool) -> bool {
+    pub(crate) fn unblock(&self, with_error: bool) -> bool {
         self.end(State::Unblocked(with_error))
     }
 
     /// The client has disconnected, or the server stops: nothing is popped for it any more.
-    pub fn leave(&self) {
+    pub(crate) fn leave(&self) {
         self.end(State::Left);
     }
 
     /// Waits for the end or for a call, at most until `ends_at`. `sleep` creates the timer. Only one task may wait.
-    pub fn wait(
+    pub(crate) fn wait(
         &self,
         ends_at: Option<Instant>,
         sleep: fn(Duration) -> Sleep,

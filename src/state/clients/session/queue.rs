@@ -4,20 +4,20 @@ use crate::resp::{Args, ArgsBuf};
 
 /// The commands between MULTI and EXEC.
 #[derive(Default)]
-pub struct Queue {
+pub(crate) struct Queue {
     /// The requests in order, each with the id of its command.
-    pub commands: Vec<(u16, ArgsBuf)>,
+    pub(crate) commands: Vec<(u16, ArgsBuf)>,
     /// Their memory, in bytes.
-    pub bytes: usize,
+    pub(crate) bytes: usize,
     /// Whether a command was refused, so that EXEC must fail.
-    pub aborted: bool,
+    pub(crate) aborted: bool,
     /// Nodes execute it, and its reply has no place among the pending ones yet.
-    pub is_sent: bool,
+    pub(crate) is_sent: bool,
 }
 
 impl Queue {
     /// Queues a request; `command` is the id of its command.
-    pub fn push(&mut self, command: u16, args: Args<'_>) {
+    pub(crate) fn push(&mut self, command: u16, args: Args<'_>) {
         let args = args.to_owned();
         self.bytes += args.memory() + size_of::<(u16, ArgsBuf)>();
         self.commands.push((command, args));

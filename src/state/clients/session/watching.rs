@@ -10,13 +10,13 @@ const KEY_MEMORY: usize = 100;
 
 /// The keys that a client watches, with their databases.
 #[derive(Default)]
-pub struct Watching {
+pub(crate) struct Watching {
     /// Returns whether a watched key has changed.
-    pub watch: Arc<Watch>,
+    pub(crate) watch: Arc<Watch>,
     /// The keys, each with its database.
-    pub keys: BTreeSet<(u8, Vec<u8>)>,
+    pub(crate) keys: BTreeSet<(u8, Vec<u8>)>,
     /// On a coordinator: the connections on which nodes watch them.
-    pub lanes: Option<Box<dyn Any + Send>>,
+    pub(crate) lanes: Option<Box<dyn Any + Send>>,
     bytes: usize,
 }
 
