@@ -7,6 +7,7 @@
 mod files;
 mod reads;
 mod record;
+mod scheduling;
 mod segment;
 mod status;
 #[cfg(test)]

@@ -58,9 +58,11 @@ pub(crate) struct Decoding<V> {
     pub(crate) len: usize,
     /// The memory that the value takes.
     pub(crate) bytes: usize,
-    /// Gets the bytes and `len`. If it takes long, it calls its last argument now and then.
-    pub(crate) decode: fn(Vec<u8>, usize, &dyn Fn()) -> Option<V>,
+    pub(crate) decode: Decode<V>,
 }
+
+/// Gets the bytes and their length without compression. If that takes long, it calls its last argument now and then.
+type Decode<V> = fn(Vec<u8>, usize, &dyn Fn()) -> Option<V>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Address {
@@ -223,6 +225,7 @@ impl<V: Send + Sync + 'static> Readers<V> {
     }
 
     fn work(self: &Arc<Self>) {
+        super::scheduling::never_preempt();
         let (mut buffer, mut pool) = (Buffer::default(), self.pool.lock());
         pool.is_waking = false;
         loop {

@@ -18,12 +18,9 @@ static PARENT: Mutex<Option<PipeWriter>> = Mutex::new(None);
 /// the exit code in the parent.
 #[allow(unsafe_code, reason = "a new program could not read a configuration from a pipe again")]
 pub(crate) fn begin() -> Result<Option<ExitCode>> {
-    unsafe extern "C" {
-        fn fork() -> i32;
-    }
     let (mut reader, writer) = io::pipe()?;
     // SAFETY: the only other threads are jemalloc's, which hands its locks over by `pthread_atfork`.
-    let pid = unsafe { fork() };
+    let pid = unsafe { libc::fork() };
     if pid < 0 {
         return Err(io::Error::last_os_error()).context("cannot fork");
     }

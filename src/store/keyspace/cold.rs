@@ -68,7 +68,8 @@ impl Keyspace<'_> {
 
     /// Returns whether a command's only key has no value on disk. Its shard must be locked. A command that `only_reads` need
     /// not look the key up again.
-    #[inline(always)]
+    // Inlined into another module, the lookup would call each of its helpers.
+    #[inline(never)]
     pub(crate) fn is_hot(&mut self, db: u8, key: &[u8], only_reads: bool) -> bool {
         let (hash, now) = (self.only_key.unwrap_or_else(|| self.prepare(key).1), self.now);
         let shard = self.shard(hash);

@@ -64,6 +64,9 @@ struct Review {
     stranded: u64,
 }
 
+/// A value on its way to disk, and where it was written, if it was.
+type Written = (Leaving, Option<(Source, Extent)>);
+
 struct Spiller {
     files: Files,
     /// For how long the next entry to leave each shard has been idle.
@@ -71,8 +74,8 @@ struct Spiller {
     next_shard: usize,
     /// A record that gets a segment to itself, while the files have no room for it.
     large: Option<Leaving>,
-    /// By shard: the values whose entries have not got their addresses yet, and where each was written, if it was.
-    written: [Vec<(Leaving, Option<(Source, Extent)>)>; SHARDS],
+    /// By shard: the values whose entries have not got their addresses yet.
+    written: [Vec<Written>; SHARDS],
     /// Since when the files have had no room, without any work towards that.
     stuck: Option<Instant>,
     compaction: Option<Compaction>,

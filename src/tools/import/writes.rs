@@ -6,6 +6,9 @@ use anyhow::Result;
 use smallvec::SmallVec;
 use std::collections::{HashSet, VecDeque};
 
+/// Gets the arguments of each request.
+type Sink<'a> = &'a mut dyn FnMut(&[&[u8]]) -> Result<()>;
+
 /// Larger payloads are sent in pieces: decoding them at once would stall the node.
 pub(super) const PIECE_BYTES: usize = 64 << 10;
 
@@ -37,9 +40,7 @@ impl Write {
     }
 
     /// Returns a function that passes the requests of the write, one at a time. A large value shares its memory.
-    pub(super) fn requests(
-        &self,
-    ) -> impl FnOnce(&mut dyn FnMut(&[&[u8]]) -> Result<()>) -> Result<()> + use<> {
+    pub(super) fn requests(&self) -> impl FnOnce(Sink<'_>) -> Result<()> + use<> {
         let key = self.key.clone();
         let body = match &self.body {
             Body::Command(args) => Body::Command(args.clone()),

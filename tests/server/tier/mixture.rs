@@ -26,7 +26,8 @@ fn text(random: &mut Rng, len: usize) -> String {
 fn addition(random: &mut Rng, (kind, key): (&str, &str), bytes: usize, step: usize) -> Command {
     let count = random.usize(1..=(bytes / 20).clamp(1, 300));
     let mut elements = Vec::from_iter((0..count).map(|_| text(random, bytes / count)));
-    let (head, before): (&[&str], fn(usize) -> Option<String>) = match kind {
+    type Before = fn(usize) -> Option<String>;
+    let (head, before): (&[&str], Before) = match kind {
         "string" => return command(&["APPEND", key, &elements.concat()]),
         "json" => {
             return command(&["JSON.SET", key, "$", &serde_json::to_string(&elements).unwrap()]);
