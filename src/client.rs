@@ -11,7 +11,6 @@ pub(crate) mod outcome;
 pub(crate) mod paint;
 pub(crate) mod progress;
 mod prompt;
-pub(crate) mod quote;
 pub(crate) mod reply;
 pub(crate) mod socket;
 pub(crate) mod standbys;
@@ -19,12 +18,13 @@ mod state;
 pub(crate) mod stats;
 pub(crate) mod table;
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::process::ExitCode;
 
 use anyhow::Result;
 
-use crate::config::BOM;
+use crate::config::decoded;
+use crate::resp::split_words;
 use connection::Connection;
 use execute::{execute, is_word, style};
 use format::Style;
@@ -72,10 +72,8 @@ fn script(options: &Options) -> Result<bool> {
     let mut connection = Connection::open(options)?;
     let mut out = io::stdout().lock();
     let mut all_good = true;
-    let mark = BOM.to_string();
-    for line in io::stdin().lock().split(b'\n') {
-        let line = line?;
-        let Some(args) = quote::split(line.strip_prefix(mark.as_bytes()).unwrap_or(&line)) else {
+    for line in BufReader::new(decoded(io::stdin().lock())).split(b'\n') {
+        let Some(args) = split_words(&line?) else {
             writeln!(out, "Invalid argument(s)")?;
             all_good = false;
             continue;

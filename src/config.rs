@@ -13,6 +13,7 @@ mod precedence;
 mod redis;
 mod row;
 mod secret;
+mod text;
 mod tls;
 mod value;
 
@@ -27,8 +28,8 @@ pub use params::PARAMS;
 pub(crate) use params::{ROWS, Setting};
 pub(crate) use precedence::{Given, Precedence, Refused};
 pub(crate) use row::{Row, Trait};
-pub(crate) use secret::read_secret;
-pub(crate) use secret::{BOM, SavedPassword, decode_text, read_text};
+pub(crate) use secret::{read_secret, read_secret_with};
+pub(crate) use text::{decoded, read_text};
 pub(crate) use value::{OutputLimit, format_size, parse_size};
 
 use value::Value;
@@ -90,9 +91,8 @@ const MAXMEMORY_MOST: u64 = 1 << 50;
 pub(crate) struct Config {
     numbers: Vec<AtomicU64>,
     texts: Vec<Mutex<String>>,
-    /// The SHA-256 digests of `requirepass` and of its form with a byte order mark, which are the same unless its file
-    /// has one; `None` if no password is required.
-    password: Arc<Mutex<Option<[[u8; 32]; 2]>>>,
+    /// The SHA-256 digest of `requirepass`; `None` if no password is required.
+    password: Arc<Mutex<Option<acl::Digest>>>,
     /// The `user` directives.
     users: Mutex<Vec<acl::Line>>,
     /// The memory to which percentages refer if there is no `maxmemory`.
@@ -251,7 +251,7 @@ impl Config {
     pub(crate) fn set(&self, param: &Param, text: &str) -> Result<(), String> {
         match &param.kind {
             Kind::Secret => {
-                *lock(&self.password) = (!text.is_empty()).then(|| [digest(text.as_bytes()); 2]);
+                self.set_password(text);
             }
             Kind::OutputLimits => {
                 let mut current = lock(&self.texts[param.index]);
@@ -325,17 +325,9 @@ impl Config {
         self.tls.is_shared = true;
     }
 
-    /// Sets `requirepass` to the password of a file.
-    pub(crate) fn set_password(&self, saved: &SavedPassword) {
-        let forms = [&saved.password, saved.marked.as_ref().unwrap_or(&saved.password)];
-        *lock(&self.password) = Some(forms.map(|form| digest(form.as_bytes())));
-    }
-
-    /// Returns the digests of the accepted forms of `requirepass`.
-    pub(crate) fn password_digests(&self) -> Vec<acl::Digest> {
-        let mut digests = lock(&self.password).map_or(Vec::new(), Vec::from);
-        digests.dedup();
-        digests
+    /// Sets `requirepass`. An empty text means that no password is required.
+    pub(crate) fn set_password(&self, text: &str) {
+        *lock(&self.password) = (!text.is_empty()).then(|| digest(text.as_bytes()));
     }
 
     pub(crate) fn set_users(&self, lines: Vec<acl::Line>) {
@@ -354,13 +346,12 @@ impl Config {
 
     /// Returns the SHA-256 digest of the password, if one is required.
     pub(crate) fn password_digest(&self) -> Option<[u8; 32]> {
-        lock(&self.password).map(|[plain, _]| plain)
+        *lock(&self.password)
     }
 
     /// Checks a password in constant time. Returns `None` if no password is required.
     pub(crate) fn password_matches(&self, password: &[u8]) -> Option<bool> {
-        let ([plain, marked], given) = ((*lock(&self.password))?, digest(password));
-        Some((given.ct_eq(&plain) | given.ct_eq(&marked)).into())
+        Some(digest(password).ct_eq(&self.password_digest()?).into())
     }
 }
 

@@ -13,7 +13,7 @@ mod socket;
 pub(crate) use args::{Args, ArgsBuf};
 pub(crate) use args::{EXEC, MULTI, encode};
 pub(crate) use code::{Cause, DISCARDED, ErrorCode, why_discarded};
-pub(crate) use decode::split_inline;
+pub(crate) use decode::split_words;
 pub(crate) use decode::{Decoded, Expected, ProtocolError};
 pub use decode::{Decoder, Limits};
 pub use frame::Framer;

@@ -5,7 +5,7 @@
 
 use super::rules::{BAD_NAME, BadRule, Dialect, Rules, has_space};
 use crate::logging::is_unprintable;
-use crate::resp::{Error, quote, split_inline};
+use crate::resp::{Error, quote, split_words};
 use crate::spec::Entry;
 use std::collections::BTreeMap;
 
@@ -33,15 +33,15 @@ fn take_word(line: &str) -> Result<(Vec<u8>, &str), &'static str> {
         !is_quoted && matches!(c, ' ' | '\t')
     });
     let (word, rest) = line.split_at(end.unwrap_or(line.len()));
-    let mut bytes = Vec::new();
-    if word.starts_with('"') {
-        split_inline(word.as_bytes(), &mut bytes, &mut Vec::new())
-            .ok_or("a word that begins with a quote must end with one")?;
+    let bytes = if word.starts_with('"') {
+        split_words(word.as_bytes())
+            .ok_or("a word that begins with a quote must end with one")?
+            .concat()
     } else if word.contains(is_invisible) {
         return Err("it has an invisible character, such as a no-break space: type it again");
     } else {
-        bytes.extend(word.bytes());
-    }
+        word.into()
+    };
     Ok((bytes, rest.trim_start()))
 }
 

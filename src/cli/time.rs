@@ -27,7 +27,7 @@ fn parse(text: &str, now: DateTime<Utc>) -> Result<DateTime<Utc>, &'static str> 
         };
         return DateTime::from_timestamp_millis(unix_ms.round() as i64).ok_or(EXPECTED);
     }
-    if let Ok(age) = humantime::parse_duration(text.trim_end_matches("ago").trim()) {
+    if let Some(age) = super::values::parse_time(text.trim_end_matches("ago").trim()) {
         let age = chrono::Duration::from_std(age).ok();
         return age.and_then(|age| now.checked_sub_signed(age)).ok_or(EXPECTED);
     }

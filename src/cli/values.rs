@@ -56,27 +56,9 @@ pub(super) fn replicas(text: &str) -> Result<u16, String> {
     count.ok_or_else(|| "a node has at most one standby, so give 0 or 1".to_owned())
 }
 
-/// Parses a time with units: `30s`, `1.5h`, `1m30s`.
+/// Parses a time with units: `30s`, `1.5h`, `1m30s`, `10 minutes`. Case does not matter, so `5M` is no five months.
 pub(super) fn parse_time(text: &str) -> Option<Duration> {
-    let (mut rest, mut sum) = (text, Duration::ZERO);
-    loop {
-        let (number, after) = rest.split_at(rest.find(char::is_alphabetic)?);
-        rest = after.trim_start_matches(char::is_alphabetic);
-        let unit = match after.strip_suffix(rest)?.to_ascii_lowercase().as_str() {
-            "us" | "µs" => 1e-6,
-            "ms" => 1e-3,
-            "s" | "sec" => 1.0,
-            "m" | "min" => 60.0,
-            "h" => 3600.0,
-            "d" => 86_400.0,
-            _ => return None,
-        };
-        let seconds = number.trim().parse::<f64>().ok()? * unit;
-        sum = sum.checked_add(Duration::try_from_secs_f64(seconds).ok()?)?;
-        if rest.is_empty() {
-            return Some(sum);
-        }
-    }
+    humantime::parse_duration(&text.to_lowercase()).ok()
 }
 
 /// Parses the client's `--timeout-ms`.

@@ -9,8 +9,8 @@ use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
 
 use super::help::{OWN_WORDS, find, groups};
-use super::quote;
 use crate::command::COMMANDS;
+use crate::resp::split_words;
 
 /// The helper of the line editor.
 pub(super) struct EditorHelper {
@@ -124,7 +124,7 @@ fn syntax_ahead(line: &str) -> Option<String> {
 fn words(line: &str) -> Vec<String> {
     ["", "\"", "'"]
         .iter()
-        .find_map(|end| quote::split(format!("{line}{end}").as_bytes()))
+        .find_map(|end| split_words(format!("{line}{end}").as_bytes()))
         .unwrap_or_default()
         .iter()
         .map(|word| String::from_utf8_lossy(word).into_owned())

@@ -11,7 +11,8 @@ use rustyline::{CompletionType, Config, Editor};
 use super::complete::EditorHelper;
 use super::connection::Connection;
 use super::execute::{execute, is_word, style};
-use super::{Options, help, paint, quote};
+use super::{Options, help, paint};
+use crate::resp::split_words;
 
 /// Reads and runs commands until the user leaves.
 pub(super) fn run(options: &Options) -> Result<bool> {
@@ -34,7 +35,7 @@ pub(super) fn run(options: &Options) -> Result<bool> {
             Err(ReadlineError::Eof) => return Ok(true),
             Err(error) => return Err(error.into()),
         };
-        for line in quote::commands(&line) {
+        for line in commands(&line) {
             if !is_secret(line) {
                 editor.add_history_entry(line)?;
                 if let Some(path) = &history {
@@ -63,7 +64,7 @@ fn editor(hints: bool) -> Result<Editor<EditorHelper, FileHistory>> {
 /// Executes one line. Returns false if it was the last one.
 fn answer(connection: &mut Connection, line: &str) -> Result<bool> {
     let mut out = io::stdout().lock();
-    let Some(args) = quote::split(line.as_bytes()) else {
+    let Some(args) = split_words(line.as_bytes()) else {
         let unrun = ": a quote is not closed, so neither this line nor the next ones were run";
         writeln!(
             out,
@@ -127,6 +128,20 @@ fn is_secret(line: &str) -> bool {
         }
         _ => false,
     }
+}
+
+/// Returns the commands in what was typed or pasted: one for each line, except that a quote may go on in the next. If
+/// one is never closed, all that follows is one invalid command.
+fn commands(text: &str) -> Vec<&str> {
+    let (mut commands, mut start) = (Vec::new(), 0);
+    for (end, _) in text.match_indices(['\n', '\r']) {
+        if split_words(&text.as_bytes()[start..end]).is_some() {
+            commands.push(&text[start..end]);
+            start = end + 1;
+        }
+    }
+    commands.push(&text[start..]);
+    commands.into_iter().map(str::trim).filter(|line| !line.is_empty()).collect()
 }
 
 #[cfg(test)]

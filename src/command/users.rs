@@ -62,7 +62,7 @@ pub(crate) fn acl_change(server: &Server, args: Args<'_>) -> Result<Change, Erro
         return Ok(Change::Load(text));
     }
     // A member without a password must not open the others by accident.
-    let inherited = Some(server.config.password_digests())
+    let inherited = Some(Vec::from_iter(server.config.password_digest()))
         .filter(|own| !own.is_empty() || server.cluster_handle().is_none());
     Ok(Change::set(args.at(2), args.from(3), all_channels(server), inherited))
 }

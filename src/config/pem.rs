@@ -1,12 +1,13 @@
 //! Reads certificates and private keys, as tools, editors and web forms save them. No message shows their content.
 
-use super::secret::decode_text;
+use super::decoded;
 use crate::net::tls::{KEYS, check_dates, explain, provider};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{Error, RootCertStore};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// Maximum size of a file. All public CAs together have 0.2 MB.
@@ -103,9 +104,10 @@ fn read(path: &Path) -> Result<Content> {
     // A pipe could block a reload forever.
     ensure!(metadata.is_file(), "it is not a regular file");
     ensure!(metadata.len() <= BYTES_MAX, "it is larger than {} MB", BYTES_MAX >> 20);
-    let bytes = std::fs::read(path)?;
+    let mut bytes = Vec::new();
+    decoded(std::fs::File::open(path)?).read_to_end(&mut bytes)?;
     // Comments around the sections may be in any encoding.
-    let text = decode_text(bytes.clone()).unwrap_or_else(|| String::from_utf8_lossy(&bytes).into());
+    let text = String::from_utf8_lossy(&bytes);
     let mut clean = String::new();
     for section in text.split("-----BEGIN ").skip(1) {
         let parts = section.split_once("-----END ").and_then(|(it, _)| it.split_once("-----"));

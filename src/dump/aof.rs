@@ -3,7 +3,7 @@
 //! A file has commands in RESP, and annotations: lines that begin with `#`. An RDB file may precede them.
 
 use super::peek::Peek;
-use crate::resp::{Args, ArgsBuf, Decoder, Limits, split_inline};
+use crate::resp::{Args, ArgsBuf, Decoder, Limits, split_words};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Buf, BytesMut};
 use std::fmt;
@@ -16,7 +16,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) fn listed(manifest: &str) -> Result<Vec<String>> {
     let (mut base, mut increments) = (None, Vec::new());
     for (line, number) in manifest.replace("\r\n", "\n").split(['\n', '\r']).zip(1..) {
-        let line = line.trim_start_matches('\u{feff}').trim();
+        let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
@@ -40,14 +40,14 @@ pub(crate) fn listed(manifest: &str) -> Result<Vec<String>> {
 
 /// Returns the name and the type in a line of a manifest, which has pairs of words in any order.
 fn entry(line: &str) -> Option<(String, String)> {
-    let (mut bytes, mut ranges) = (Vec::new(), Vec::new());
-    split_inline(line.as_bytes(), &mut bytes, &mut ranges)?;
-    let words = Args::in_buffer(&bytes, &ranges);
-    let value = |name| {
-        let mut places = (0..words.len()).step_by(2).filter(|&at| words.is(at, name));
+    let words = split_words(line.as_bytes())?;
+    let value = |name: &str| {
+        let mut places = (0..words.len())
+            .step_by(2)
+            .filter(|&at| words[at].eq_ignore_ascii_case(name.as_bytes()));
         // Two would be of lines that were joined.
         let at = places.next().filter(|_| places.next().is_none())?;
-        String::from_utf8(words.get(at + 1)?.to_vec()).ok()
+        String::from_utf8(words.get(at + 1)?.clone()).ok()
     };
     value("file").zip(value("type")).filter(|_| words.len().is_multiple_of(2))
 }
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_manifest_gives_the_base_and_then_the_increments() {
-        let manifest = "\u{feff}# comment\r\nfile b seq 2 type i startoffset 7\r\n\r\nfile old seq 1 type h\r\
+        let manifest = "# comment\r\nfile b seq 2 type i startoffset 7\r\n\r\nfile old seq 1 type h\r\
                         type b seq 1 file \"a b\"\nfile c seq 3 type i";
         assert_eq!(listed(manifest).unwrap(), ["a b", "b", "c"]);
         for (manifest, why) in [

@@ -1,6 +1,6 @@
 //! The cluster key. Only processes that have it can connect to members.
 
-use crate::config::{BOM, read_text};
+use crate::config::read_text;
 use anyhow::{Context, Result, anyhow, bail};
 use libp2p::pnet::PreSharedKey;
 use rustix::rand::{GetRandomFlags, getrandom};
@@ -53,7 +53,7 @@ impl ClusterKey {
 
     /// Parses the three words of a key file, whatever space is between them. Errors do not show the text.
     fn parse(text: &str) -> Result<Self> {
-        let lines = text.trim_start_matches(BOM).lines().zip(1..);
+        let lines = text.lines().zip(1..);
         let mut words = lines
             .flat_map(|(line, number)| line.split_whitespace().map(move |word| (word, number)));
         if text.contains('\0') {

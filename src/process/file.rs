@@ -2,7 +2,9 @@
 
 use super::options::{Options, Preset};
 use crate::config::file::{Content, FILE, File, Location, Saved, Values, has_open_default};
-use crate::config::{Config, PARAMS, Param, SavedPassword, Setting, find, read_text};
+use crate::config::{
+    Config, PARAMS, Param, Setting, find, read_secret, read_secret_with, read_text,
+};
 use crate::dump::aof::RedisFiles;
 use crate::filesystem::create_directory;
 use crate::logging::{self, LEVELS};
@@ -61,8 +63,7 @@ impl Loaded {
         let is_pipe = |path: &&str| Path::new(path).exists() && !Path::new(path).is_file();
         if let Some(path) = self.flag("requirepass-file").filter(|path| !is_pipe(path)) {
             values.remove("requirepass-file");
-            values
-                .insert("requirepass".to_owned(), SavedPassword::read_with(path, |_| {})?.password);
+            values.insert("requirepass".to_owned(), read_secret_with(path, |_| {})?);
         }
         Ok(values)
     }
@@ -123,7 +124,7 @@ pub(crate) fn check(loaded: &Loaded) -> Result<()> {
     for path in
         ["requirepass-file", "node-password-file"].iter().filter_map(|name| loaded.flag(name))
     {
-        SavedPassword::read(path)?;
+        read_secret(path)?;
     }
     if let Some(path) = loaded.flag("cluster-key-file") {
         ClusterKey::read(path)?;

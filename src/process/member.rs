@@ -7,9 +7,7 @@ use super::options::{Options, Preset};
 use super::plan::{Member, Plan, Requests};
 use super::{banner, file, memory, precedence, sentinel, snapshots, tier, uniform};
 use crate::cluster::SlotTable;
-use crate::config::{
-    Config, Misuse, NodeAuth, PARAMS, SavedPassword, Setting, format_size, port_of,
-};
+use crate::config::{Config, Misuse, NodeAuth, PARAMS, Setting, format_size, port_of, read_secret};
 use crate::coordinator::{Controls, Coordinator, NodePassword, PasswordFile, Settings};
 use crate::logging::{self, detail, say};
 use crate::metrics::Metrics;
@@ -356,11 +354,11 @@ struct FixedList {
 }
 
 /// Reads `--requirepass-file`, once for all members of the process: it may be a pipe.
-fn saved_password(path: &str) -> Result<&'static SavedPassword> {
-    static SAVED: OnceLock<SavedPassword> = OnceLock::new();
+fn saved_password(path: &str) -> Result<&'static str> {
+    static SAVED: OnceLock<String> = OnceLock::new();
     match SAVED.get() {
         Some(saved) => Ok(saved),
-        None => SavedPassword::read(path).map(|saved| SAVED.get_or_init(|| saved)),
+        None => read_secret(path).map(|saved| SAVED.get_or_init(|| saved).as_str()),
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) fn read(main: &Server, options: &Options, plan: &Plan) -> Result<()> 
         settings: params.filter(|param| !is_default(param)).filter_map(value).collect(),
         users: main.users.text(),
         has_acl_file: !main.config.text_of(Setting::Aclfile).is_empty(),
-        passwords: main.config.password_digests().iter().map(|digest| acl::hex(digest)).collect(),
+        passwords: main.config.password_digest().iter().map(|digest| acl::hex(digest)).collect(),
     };
     let precedence = Precedence::open(given, plan.data_dir.as_ref().map(Path::new))?;
     main.process.precedence.get_or_init(|| precedence);

@@ -1,7 +1,7 @@
 //! `--sentinel-port`: a second server beside a coordinator. It is an empty node whose only user has the commands of a
 //! Sentinel, so its subscriptions need no other member.
 
-use crate::config::{Config, Misuse, SavedPassword, Setting, join_address};
+use crate::config::{Config, Misuse, Setting, join_address, read_secret};
 use crate::coordinator::Controls;
 use crate::node::Node;
 use crate::server::{self, Listeners, Role, Running, Server};
@@ -37,7 +37,7 @@ pub(super) fn start(coordinator: &mut Running) -> Result<()> {
     let login = match file.as_str() {
         "" => "nopass".to_owned(),
         path => {
-            let digest = Sha256::digest(SavedPassword::read(path)?.password);
+            let digest = Sha256::digest(read_secret(path)?);
             format!("#{}", data_encoding::HEXLOWER.encode(&digest))
         }
     };

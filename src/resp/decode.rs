@@ -324,14 +324,18 @@ fn long_length_line(
     Ok(Some((value, start + end + 2)))
 }
 
+/// Returns the words of a line that somebody has typed or saved, by the rules of inline requests. Returns `None` for wrong
+/// quotes, and for a zero byte, at which the rest of the line would be lost.
+pub(crate) fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let (mut bytes, mut ranges) = (Vec::new(), Vec::new());
+    split_inline(line, &mut bytes, &mut ranges).filter(|()| !line.contains(&0))?;
+    Some(ranges.iter().map(|&(from, to)| bytes[from as usize..to as usize].to_vec()).collect())
+}
+
 /// Splits an inline request into its arguments by the quoting rules of Redis's `sdssplitargs`: double quotes with
 /// `\xHH`, `\n`, `\r`, `\t`, `\b`, `\a` escapes, single quotes with `\'`. Returns `None` if a quote is not closed or is
 /// followed by anything but a space.
-pub(crate) fn split_inline(
-    line: &[u8],
-    out: &mut Vec<u8>,
-    ranges: &mut Vec<(u32, u32)>,
-) -> Option<()> {
+fn split_inline(line: &[u8], out: &mut Vec<u8>, ranges: &mut Vec<(u32, u32)>) -> Option<()> {
     let space = |b: &u8| matches!(*b, b' ' | b'\n' | b'\r' | b'\t' | 0x0b | 0x0c);
     let mut rest = line;
     loop {

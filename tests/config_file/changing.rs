@@ -21,7 +21,7 @@ fn a_rewrite_changes_only_the_lines_of_what_was_set() {
     assert_eq!(conn.cmd("CONFIG REWRITE"), ok());
     assert_eq!(
         home.read("real"),
-        "\u{feff}include more\r\n# Why\r\ntimeout 200\r\nmaxmemory  64mb\r\n# end\r\nhz 13\r\n\
+        "include more\r\n# Why\r\ntimeout 200\r\nmaxmemory  64mb\r\n# end\r\nhz 13\r\n\
          requirepass \"a\\nport 1\"\r\nsave \"\"\r\nsave 200 2\r\n"
     );
     let after = fs::metadata(home.path("real")).unwrap();

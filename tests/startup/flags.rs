@@ -63,7 +63,7 @@ fn values_may_have_units() {
         ("timeout", "1h30m", "5400"),
         ("backend-timeout-ms", "8.1s", "8100"),
         ("slowlog-log-slower-than", "5ms", "5000"),
-        ("lfu-decay-time", "2h", "120"),
+        ("lfu-decay-time", "1.5H 30M", "120"),
         ("latency-tracking", "false", "no"),
     ];
     let flags = cases.map(|(name, text, _)| format!("--{name}={text}"));

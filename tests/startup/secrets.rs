@@ -2,7 +2,7 @@
 
 use super::{assert_refused, refused};
 use crate::tools::run;
-use crate::util::{Server, larder, larder_of, ok, wait_for};
+use crate::util::{Server, larder, larder_of, ok};
 use larder::membership::ClusterKey;
 use tempfile::NamedTempFile;
 
@@ -65,25 +65,33 @@ fn every_form_of_a_password_file_gives_the_same_password() {
         let (_file, path) = saved(&form);
         let node = Server::node(&["--requirepass-file", &path]);
         assert_eq!(node.conn().args(&[b"AUTH", "sésame ouvre".as_bytes()]), ok(), "{form:?}");
-        // A script of commands may begin with a byte order mark, too.
         let mut client = larder(&["client", &node.addr, "--password-file", &path]);
-        let output = run(&mut client, "\u{feff}ping\r\n".as_bytes());
+        let output = run(&mut client, b"ping\n");
         assert_eq!((&*output.out, &*output.err), ("PONG\n", ""), "{form:?}");
     }
 }
 
 #[test]
-fn programs_that_keep_the_byte_order_mark_can_log_in() {
+fn the_byte_order_mark_is_no_part_of_the_password() {
     let marked = "\u{feff}sesame";
     let (_file, path) = saved(marked);
     let node = Server::node(&["--requirepass-file", &path]);
-    let mut conn = node.conn();
-    assert_eq!(conn.args(&[b"AUTH", marked.as_bytes()]), ok());
-    let other = Server::node(&["--requirepass", marked]);
-    let coordinator = Server::coordinator(&[&node, &other], &["--node-password-file", &path]);
-    wait_for("both nodes are reached", || coordinator.conn().cmd("FLUSHALL") == ok());
-    assert_eq!(conn.cmd("CONFIG SET requirepass new"), ok());
-    assert!(conn.args(&[b"AUTH", marked.as_bytes()]).text().starts_with("WRONGPASS"));
+    assert!(node.conn().args(&[b"AUTH", marked.as_bytes()]).text().starts_with("WRONGPASS"));
+}
+
+#[test]
+fn a_script_of_commands_works_as_editors_save_it() {
+    let node = Server::node(&[]);
+    for form in forms("echo \"sésame ouvre\"\n") {
+        assert_eq!(
+            run(&mut larder(&["client", &node.addr]), &form).out,
+            "sésame ouvre\n",
+            "{form:?}"
+        );
+    }
+    // The rest of this line must not be dropped.
+    let output = run(&mut larder(&["client", &node.addr]), b"set k a\0b\nexists k\n");
+    assert_eq!((output.code, &*output.out), (Some(1), "Invalid argument(s)\n0\n"));
 }
 
 #[test]
@@ -100,9 +108,11 @@ fn a_doubtful_password_file_is_reported() {
             assert!(said.matches(warning).count() == 1 && !said.contains("sesame"), "{said}");
         }
     }
-    for (bytes, cause) in
-        [(&b"\xef\xbb\xbf\r\n"[..], "is empty"), (b"s\xe9same", "save it as UTF-8")]
-    {
+    for (bytes, cause) in [
+        (&b"\xef\xbb\xbf\r\n"[..], "is empty"),
+        (b"s\xe9same", "save it as UTF-8"),
+        (b"s\0e\0", "save it as UTF-8"),
+    ] {
         let (_file, path) = saved(bytes);
         assert_refused(&["node", "127.0.0.1:0", "--requirepass-file", &path], 1, &[&path, cause]);
     }

@@ -1,12 +1,11 @@
 //! Changes directives in the text of a file, and keeps every other byte.
 
-use super::syntax::{BOM, lines, parse};
+use super::syntax::{lines, parse};
 use std::collections::BTreeMap;
 
 /// Replaces all lines of some directives. The new ones take the place of the last old one, or go to the end if an
 /// `include` could override them there.
 pub(super) fn replaced(text: &[u8], new: BTreeMap<&str, Vec<String>>) -> Vec<u8> {
-    let (mark, text) = text.split_at(if text.starts_with(BOM) { BOM.len() } else { 0 });
     let has_crlf = lines(text).next().is_some_and(|line| line.ends_with(b"\r\n"));
     let end = if has_crlf { "\r\n" } else { "\n" };
     let name_of = |line: &[u8]| parse(line).ok().flatten().unwrap_or_default().0;
@@ -28,7 +27,7 @@ pub(super) fn replaced(text: &[u8], new: BTreeMap<&str, Vec<String>>) -> Vec<u8>
     if !appended.is_empty() && kept.last().is_some_and(|&last| last != b'\n') {
         kept.extend(end.bytes());
     }
-    [mark, &kept[..], &appended[..]].concat()
+    [kept, appended].concat()
 }
 
 /// Checks that a value which is written into any text reads back, and that the other lines keep their meaning.

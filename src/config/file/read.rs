@@ -1,7 +1,7 @@
 //! Reads a file and those that it includes.
 
 use super::syntax::{lines, parse};
-use crate::config::decode_text;
+use crate::config::decoded;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use std::fs::File;
 use std::io::Read;
@@ -110,14 +110,9 @@ pub(super) fn text(path: &Path) -> Result<Vec<u8>> {
 
 fn decode(input: impl Read) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    input.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    decoded(input).take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() <= BYTES_MAX, TOO_LARGE);
-    match bytes[..] {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => decode_text(bytes)
-            .map(String::into_bytes)
-            .context("it is not valid UTF-16: save it as UTF-8"),
-        _ => Ok(bytes),
-    }
+    Ok(bytes)
 }
 
 #[derive(Default)]

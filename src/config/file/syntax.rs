@@ -2,9 +2,7 @@
 
 use crate::config::find;
 use crate::logging::is_unprintable;
-use crate::resp::{quote, split_inline};
-
-pub(super) const BOM: &[u8] = "\u{feff}".as_bytes();
+use crate::resp::{quote, split_words};
 
 /// Names of flags and of Valkey, and the directives that they stand for.
 const ALIASES: [(&str, &str); 6] = [
@@ -45,10 +43,9 @@ pub(super) fn parse(line: &[u8]) -> Result<Option<Words>, &'static str> {
     if visible.contains(|c: char| is_invisible(c) && !c.is_ascii_whitespace()) {
         return Err("the line has an invisible character, such as a no-break space: type it again");
     }
-    let (mut bytes, mut ranges) = (Vec::new(), Vec::new());
-    split_inline(&line[text.len() - visible.len()..], &mut bytes, &mut ranges)
-        .ok_or("unbalanced quotes: close each one in its line, and leave a space after it")?;
-    let mut words = ranges.iter().map(|&(from, to)| bytes[from as usize..to as usize].to_vec());
+    let mut words = split_words(&line[text.len() - visible.len()..])
+        .ok_or("unbalanced quotes: close each one in its line, and leave a space after it")?
+        .into_iter();
     Ok(words.next().map(|name| (canonical(&String::from_utf8_lossy(&name)), words.collect())))
 }
 

@@ -1,7 +1,7 @@
 //! How a coordinator authenticates to its nodes, including the password for nodes in a fixed list.
 
 use crate::cluster::{Secret, SlotTable};
-use crate::config::{SavedPassword, read_secret};
+use crate::config::{read_secret, read_secret_with};
 use crate::server::Server;
 use anyhow::{Result, bail};
 use std::collections::BTreeMap;
@@ -91,13 +91,11 @@ impl PasswordFile {
         self.with_login(addr, |login| login.newer.clone()).unwrap_or_else(|| self.first.clone())
     }
 
-    /// Reads the file again, since a node has refused a password. Returns another one to try: a new one, or the
-    /// same with the byte order mark of the file, which the node may have kept.
+    /// Reads the file again, since a node has refused a password. Returns the password if it is a new one.
     pub(crate) fn read_again(&self, refused: &str) -> Option<String> {
         // Reading a pipe again would block the worker.
         let is_file = Path::new(&self.path).is_file();
-        let saved = is_file.then(|| SavedPassword::read_with(&self.path, |_| {}))?.ok()?;
-        std::iter::once(saved.password).chain(saved.marked).find(|other| other != refused)
+        is_file.then(|| read_secret_with(&self.path, |_| {}))?.ok().filter(|other| other != refused)
     }
 
     /// Records that the node at an address has accepted a new password.

@@ -57,6 +57,17 @@ fn inline_requests_follow_the_quoting_rules() {
 }
 
 #[test]
+fn typed_lines_follow_the_same_rules() {
+    let split = |line: &str| split_words(line.as_bytes());
+    assert_eq!(split("  set  a\tb \r\n"), Some(words("set a b")));
+    assert_eq!(split(r#""\x00\xFf\"\\\q\xzz""#), Some(vec![b"\x00\xff\"\\qxzz".to_vec()]));
+    assert_eq!(split(r#"pre"fix" '\n' """#), Some(vec![b"prefix".into(), br"\n".into(), vec![]]));
+    for line in ["\"a\\", "'a'b", "get \"", "set k a\0b"] {
+        assert_eq!(split(line), None, "{line}");
+    }
+}
+
+#[test]
 fn empty_requests_are_passed_over() {
     let got = decode_all(&[b"*0\r\n*-1\r\n*-5\r\n*1\r\n$4\r\nPING\r\n"]).unwrap();
     assert_eq!(got, [vec![], vec![], vec![], words("PING")]);

@@ -43,7 +43,9 @@ impl Server {
 
     /// Returns the rules that a user is defined with, or else those of `default` with `requirepass`.
     pub(crate) fn rules_of(&self, defined: Option<&Rules>) -> Rules {
-        defined.cloned().unwrap_or_else(|| Rules::unlimited(self.config.password_digests()))
+        defined
+            .cloned()
+            .unwrap_or_else(|| Rules::unlimited(Vec::from_iter(self.config.password_digest())))
     }
 
     /// Returns the user that a name and a password log in.

@@ -10,8 +10,8 @@ use crate::client::Options;
 use crate::client::human::{bytes, duration, thousands};
 use crate::client::outcome::remark;
 use crate::client::progress::Progress;
-use crate::client::quote::split;
 use crate::dump::rdb::{Key, Record};
+use crate::resp::split_words;
 use crate::search;
 use anyhow::{Context, Result, bail};
 use std::time::{Duration, Instant};
@@ -87,7 +87,7 @@ impl Loader {
 
     /// Creates an index by the line with its FT.CREATE command.
     fn create_index(&mut self, line: &[u8]) -> Result<()> {
-        match split(line).as_deref() {
+        match split_words(line).as_deref() {
             Some([command, name, arguments @ ..]) if command == b"FT.CREATE" => {
                 indexes::create(&mut self.target, name, arguments)
             }
