@@ -70,7 +70,7 @@ fn check(tree: &Tree<Tiny>, model: &[Vec<u8>]) {
     assert!(height == 0 || tree.root.len() > 1);
     assert_eq!(tree.heap_bytes(), node::heap_bytes(&tree.root));
     assert_eq!(tree.len(), model.len());
-    assert!(records(&tree, 0..usize::MAX).map(element).eq(model));
+    assert!(records(tree, 0..usize::MAX).map(element).eq(model));
 }
 
 #[derive(Clone, Debug)]
@@ -174,7 +174,7 @@ fn run(tree: &mut Tree<Tiny>, model: &mut Vec<Vec<u8>>, step: Step) {
         }
         Step::Read(from, to) => {
             let range = range(from, to);
-            assert!(records(&tree, range.clone()).map(element).eq(&model[range.clone()]));
+            assert!(records(tree, range.clone()).map(element).eq(&model[range.clone()]));
             assert!(
                 tree.iter_back(range.clone()).map(element).eq(model[range.clone()].iter().rev())
             );
