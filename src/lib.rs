@@ -169,6 +169,11 @@
 //! its parts (`index.rs`, `arena.rs`, `eviction.rs`, `wheel.rs`), then `keyspace.rs`. [`stats`] with
 //! [`report`], then [`metrics`].
 
+#![allow(
+    rustdoc::private_intra_doc_links,
+    reason = "these pages are for developers, who build them with private items"
+)]
+
 #[cfg(not(target_os = "linux"))]
 compile_error!("Larder runs on Linux only: use a container, a virtual machine or WSL");
 

@@ -21,7 +21,7 @@
 //! silence after 1.5 s.
 //!
 //! A node gives slots up in four steps. It waits until the links of all coordinators have announced the new table (or
-//! for [`LINKS_MS`]), so that no more requests for them arrive; publishes the new fence, after which none is in flight;
+//! for [`node::LINKS_MS`]), so that no more requests for them arrive; publishes the new fence, after which none is in flight;
 //! informs the authority; and removes their keys. So moves cause no refused requests.
 
 mod coordinator;
