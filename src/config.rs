@@ -319,9 +319,9 @@ impl Config {
     }
 
     /// Uses the password and the certificates of another member from now on, so that a change holds for both at once.
-    pub(crate) fn share_credentials(&mut self, owner: &Config) {
-        self.password = owner.password.clone();
-        self.tls.loaded = owner.tls.loaded.clone();
+    pub(crate) fn share_credentials(&mut self, other: &Config) {
+        self.password = other.password.clone();
+        self.tls.loaded = other.tls.loaded.clone();
         self.tls.is_shared = true;
     }
 

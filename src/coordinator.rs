@@ -5,7 +5,7 @@
 //!
 //! - `commands`: dispatches a request by its route, and runs the commands that take several steps.
 //! - `transaction`: executes commands, queues and scripts atomically across nodes.
-//! - `router`: the current slot table, and the requests, lanes and subscriptions that follow it.
+//! - `router`: the current slot table, and the requests, dedicated links and subscriptions that follow it.
 //! - `link`: the connections to a node that all clients of a worker share.
 //! - `plan`: splits a request into parts for nodes, and merges their replies.
 //! - `backend`: logs in to a node, reads its replies, and decides whether it is up.
@@ -16,10 +16,10 @@
 //! 1. Each connected link announces the table, at once, and before it sends any request that was routed by it. A new
 //!    connection starts with an announcement (`coordinator/link.rs`).
 //! 2. Links to nodes that are gone send nothing new, and end when all requests in flight are answered.
-//! 3. Requests that waited for a slot without an owner are routed again, before any newer ones
+//! 3. Requests that waited for a slot without a primary are routed again, before any newer ones
 //!    (`coordinator/router/waiting.rs`).
 //!
-//! A table that takes slots from their owners first waits for requests that are routed but not sent
+//! A table that takes slots from their primaries first waits for requests that are routed but not sent
 //! (`coordinator/link/unsent.rs`).
 
 mod backend;

@@ -62,7 +62,7 @@
 //!
 //! 1. Steps 1 to 4 are the same, except that a coordinator has nothing to lock or to prefetch. They lead to
 //!    `Coordinator::execute` (`coordinator/commands.rs`).
-//! 2. The row of MGET says `Split(ByKey)`, so `Router::plan` (`coordinator/router/planner.rs`) groups the keys by the owner of
+//! 2. The row of MGET says `Split(ByKey)`, so `Router::plan` (`coordinator/router/planner.rs`) groups the keys by the primary of
 //!    their slot and encodes one MGET for each node (`plan::split`).
 //! 3. `Caller::reserve` (`coordinator/plan/gather.rs`) reserves a place in the client's replies. `Router::scatter` gives
 //!    each part to the worker's link to its node (`Link::send` in `coordinator/link.rs`), which queues it
@@ -90,11 +90,11 @@
 //!
 //! ## A write with a standby
 //!
-//! 1. The owner executes it like the GET above, and its store also notes the change for the journal (`store/journal.rs`).
+//! 1. The primary executes it like the GET above, and its store also notes the change for the journal (`store/journal.rs`).
 //! 2. The connection holds its replies back (`server/connection/holding.rs`).
 //! 3. The stream's thread (`replication/standby.rs`) reads the changes as records (`journal`), and sends them.
 //! 4. The standby applies them (`server/standby.rs`), and confirms how far it has got. That releases the replies
-//!    (`state/durability/replication.rs`). If it stays silent, they wait until the authority has dropped it.
+//!    (`state/durability/replication.rs`). If it stays silent, they wait until the leader has dropped it.
 //!
 //! ## Copies
 //!
@@ -114,7 +114,7 @@
 //! - [`metrics`]: what `--metrics` serves over HTTP: the live page, metrics for Prometheus, and the report as JSON.
 //! - [`membership`]: a thread that finds the other members and exchanges messages with them. The only module that uses
 //!   libp2p.
-//! - `migration`: copies a node's keys to the next owners of its slots.
+//! - `migration`: copies a node's keys to the next primaries of its slots.
 //! - `replication`: copies them to its standby.
 //! - [`node`], [`coordinator`]: the two roles, each a [`server::Service`].
 //! - [`server`]: listener, workers, connections, drain.
@@ -122,7 +122,7 @@
 //! - [`command`]: the table with one row per command ([`command::COMMANDS`]), and the handlers by family.
 //! - [`inspect`]: what a server reports about itself: INFO, its report, diagnoses.
 //! - [`state`]: state that the workers of a server share, and that of its connections: clients, sessions, leases.
-//! - [`cluster`]: slots and their owners, as state machines; [`cluster::ClusterHandle`] connects workers and
+//! - [`cluster`]: slots and their primaries, as state machines; [`cluster::ClusterHandle`] connects workers and
 //!   membership.
 //! - `journal`: the keys of a store and their changes as a stream of records, for moves and snapshots.
 //! - `search`: indexes of hashes and documents, their queries, and the replies to these.

@@ -2,7 +2,7 @@
 //! machines of [`crate::cluster`]. The only module that uses libp2p.
 //!
 //! ```text
-//!    node                                              coordinators; one, or the leader of three, is the authority
+//!    node                                              coordinators; one of them is the leader
 //!    membership/node        Heartbeat ------------->   membership/coordinator
 //!      |  ^                 <------- Grant, News         |  ^
 //!      v  |                                              v  |
@@ -22,7 +22,7 @@
 //!
 //! A node gives slots up in four steps. It waits until the links of all coordinators have announced the new table (or
 //! for [`node::LINKS_MS`]), so that no more requests for them arrive; publishes the new fence, after which none is in flight;
-//! informs the authority; and removes their keys. So moves cause no refused requests.
+//! informs the leader; and removes their keys. So moves cause no refused requests.
 
 mod coordinator;
 mod disk;
@@ -120,14 +120,14 @@ impl Member {
         let replica = metadata::replica::Replica::open(server.clone(), &self.settings, &table)?;
         let known = self.settings.data.as_ref().map(DataDir::coordinators).transpose()?;
         let endpoint = VoterAddress { member: handle.id, address: handle.address.clone() };
-        let is_alone = self.settings.kind == Kind::Authority;
+        let is_only_voter = self.settings.kind == Kind::OnlyVoter;
         let group = self.settings.data.as_ref().filter(|_| self.settings.kind.coordinates());
-        let group = group.map(|data| Group::new(data, endpoint, is_alone)).transpose()?;
+        let group = group.map(|data| Group::new(data, endpoint, is_only_voter)).transpose()?;
         let cluster = table.cluster.or_else(|| group.as_ref().and_then(Group::cluster));
         let belonging = self.settings.data.as_ref().map(DataDir::belonging).transpose()?;
         // A node of `up` goes where its coordinator does.
-        let is_bound =
-            !(is_alone || self.settings.kind == Kind::Node && self.settings.expected_nodes > 0);
+        let is_bound = !(is_only_voter
+            || self.settings.kind == Kind::Node && self.settings.expected_nodes > 0);
         let remembered = belonging.and_then(|it| it.cluster).filter(|_| is_bound);
         let remembered = server
             .process

@@ -1,4 +1,4 @@
-//! Sends keys to their next owners when slots move, or when the rules of `colocate` change. Both read the journal.
+//! Sends keys to their next primaries when slots move, or when the rules of `colocate` change. Both read the journal.
 //! `membership` decides when.
 
 pub(crate) mod colocation;

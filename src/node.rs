@@ -92,7 +92,7 @@ impl Node {
 
     /// Returns whether one worker serves all connections, so that no other worker needs the shards that a batch locks.
     /// This may change at any time.
-    fn is_alone(&self) -> bool {
+    fn has_one_worker(&self) -> bool {
         self.node.server.workers_in_use() == 1
     }
 

@@ -38,7 +38,7 @@ pub(crate) use inspect::is_snapshot_file;
 pub(crate) use inspect::{Inspected, inspect, is_blank};
 pub(crate) use load::load;
 pub(crate) use log::{LOG_ROOM_BYTES, finish_log};
-pub(crate) use member::{Found, begin_member, find, load_found, save_estate, set_all_aside};
+pub(crate) use member::{Found, begin_member, find, load_found, save_with_notes, set_all_aside};
 pub(crate) use named::named_snapshots;
 pub(crate) use note::Note;
 pub(crate) use put_back::{load_pending, pending_for};
@@ -59,13 +59,14 @@ pub(crate) fn open(node: &NodeHandle, path: &Path) -> Result<()> {
     let lock = directory::lock(path)?;
     node.saves.set_directory(path.to_owned(), lock);
     let (server, has_final) = (&node.server, has_final(path)?);
-    let is_alone = server.member().is_none();
+    let is_outside_cluster = server.member().is_none();
     let has_rules = !server.config.text_of(Setting::Save).is_empty() || log::is_wanted(server);
     let takes_any = Recovery::Latest == server.config.choice_of(Setting::Recovery);
-    let loads_latest = is_alone && (takes_any || has_rules || directory::has(path, LOG)?);
+    let loads_latest = is_outside_cluster && (takes_any || has_rules || directory::has(path, LOG)?);
     node.saves.is_suspended.store(has_final || loads_latest, Relaxed);
     // The cluster decides on a member's file. The next save of the empty node would replace any other one.
-    let is_of_member = |file: Inspected| !is_alone && Note::read(&file.summary.note).is_some();
+    let is_of_member =
+        |file: Inspected| !is_outside_cluster && Note::read(&file.summary.note).is_some();
     if !has_final
         && !loads_latest
         && !inspect(&path.join(LATEST)).is_ok_and(is_of_member)

@@ -137,12 +137,15 @@ pub(crate) struct ClusterReport {
     pub(crate) serving: bool,
     /// For how many seconds this has been the case.
     pub(crate) for_s: u64,
-    /// The client address of the authority; empty if unknown.
-    pub(crate) authority: String,
-    /// Whether the authority was heard recently.
-    pub(crate) authority_heard: bool,
-    /// Seconds since the authority was last heard; `None` if it never was.
-    pub(crate) authority_silent_s: Option<u64>,
+    /// The client address of the leader; empty if unknown.
+    #[serde(rename = "authority")]
+    pub(crate) leader: String,
+    /// Whether the leader was heard recently.
+    #[serde(rename = "authority_heard")]
+    pub(crate) leader_heard: bool,
+    /// Seconds since the leader was last heard; `None` if it never was.
+    #[serde(rename = "authority_silent_s")]
+    pub(crate) leader_silent_s: Option<u64>,
     /// The client addresses of nodes with slots that are up, although this coordinator cannot connect to them.
     pub(crate) unreachable: Vec<String>,
     /// A sentence that describes the problem, if there is one.

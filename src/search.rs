@@ -10,7 +10,7 @@
 //! gives a lower bound of a distance (`search/vector.rs`), and only the best candidates are read from the store
 //! (`search/scan.rs`), so results are exact.
 //!
-//! A coordinator sends a [`Question`] to all owners, and merges their [`Answer`]s into [`Results`].
+//! A coordinator sends a [`Question`] to all primaries, and merges their [`Answer`]s into [`Results`].
 
 mod aggregate;
 mod allowance;

@@ -308,8 +308,8 @@ pub enum Route {
     Local,
     /// Executes it itself. With the word `CLUSTER`, the other coordinators execute it, too, and it merges the replies.
     Coordinators(Merge),
-    /// Executes it itself if it is the authority of its cluster. Otherwise passes it on to the authority.
-    Authority,
+    /// Executes it itself if it is the leader of its cluster. Otherwise passes it on to the leader.
+    Leader,
     /// Forwards it to the node of its keys, which must all be in one slot.
     OneSlot,
     /// Splits it by key over the nodes, and merges the replies.

@@ -55,7 +55,9 @@ pub(crate) use durability::log::{Log, LogFailure, LogStatus};
 pub(crate) use durability::saves::{AtStop, SaveStatus, Saved};
 pub(crate) use intake::{Arriving, NO_INTAKE, Terms as ImportTerms, split_token};
 pub(crate) use leases::{Coordinators, LeaseGate};
-pub(crate) use leases::{LANE, PARKED, RELAY, RESUMED, TAKES_LATE_REPLIES, TRACKING_LINK};
+pub(crate) use leases::{
+    DEDICATED_LINK, PARKED, RELAY, RESUMED, TAKES_LATE_REPLIES, TRACKING_LINK,
+};
 pub(crate) use lifecycle::{LOADING, Phase};
 pub(crate) use metadata::{IN_DOUBT, Submitted};
 pub(crate) use process::{NODE_CLIENTS_MIN, Process};

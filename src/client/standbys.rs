@@ -22,7 +22,7 @@ fn summary(all: &Standbys, width: usize) -> Vec<Line> {
     wrap(Style::Bad, &format!("{count}; {slots} slots have none in sync: {runs}"), width)
 }
 
-/// Returns the last part of a page, with a row for each owner and each spare standby.
+/// Returns the last part of a page, with a row for each primary and each spare standby.
 pub(crate) fn lines(all: &Standbys, width: usize) -> Vec<Line> {
     let mut table = Table::new(&[
         ("primary", Kind::Name(14)),
@@ -33,7 +33,10 @@ pub(crate) fn lines(all: &Standbys, width: usize) -> Vec<Line> {
     for pair in &all.pairs {
         let style = if pair.is_in_sync() { Style::Plain } else { Style::Bad };
         let (state, slots) = (pair.state.replace('-', " "), thousands(pair.slots.into()));
-        table.add(style, [harmless(&pair.owner), harmless(&pair.standby), harmless(&state), slots]);
+        table.add(
+            style,
+            [harmless(&pair.primary), harmless(&pair.standby), harmless(&state), slots],
+        );
     }
     for spare in &all.spare {
         table

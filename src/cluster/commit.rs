@@ -1,7 +1,7 @@
 //! How the nodes of a prepared transaction agree on its outcome without its coordinator. No I/O and no clock.
 //!
 //! A coordinator commits only when all parties have prepared. A party that loses it asks the others, through the
-//! authority. The outcome is commit if any of them has committed, and otherwise abort. The rules:
+//! leader. The outcome is commit if any of them has committed, and otherwise abort. The rules:
 //!
 //! 1. *seal*: a party that asks, or was asked, takes no commit from the coordinator any more. One that has not
 //!    prepared yet never will.

@@ -1,4 +1,4 @@
-//! A coordinator's side of the protocol: it routes requests by the newest table that it got from the authority.
+//! A coordinator's side of the protocol: it routes requests by the newest table that it got from the leader.
 //!
 //! An outdated table costs a refused request and a retry, never a stale value, because nodes check for themselves
 //! whether they may serve a slot.
@@ -17,7 +17,7 @@ pub(crate) enum Route {
     /// To this member of the table. The link first announces the epoch of the table (`Table::epoch`), unless it was
     /// the last one that it announced.
     To(u16),
-    /// Nowhere yet: the slot is between two owners, for some milliseconds, or a standby is about to take over. Try again
+    /// Nowhere yet: the slot is between two primaries, for some milliseconds, or a standby is about to take over. Try again
     /// after the next change.
     Wait,
     /// Nowhere: `CLUSTERDOWN`.
@@ -52,13 +52,13 @@ struct LastHeartbeat {
     at_ms: u64,
 }
 
-/// The state of a coordinator. The authority's own coordinator has one too.
+/// The state of a coordinator. The leader's own coordinator has one too.
 pub(crate) struct Follower {
     identity: Identity,
     table: Table,
-    /// Members that the authority cannot reach. Cleared when the authority has been silent for too long.
+    /// Members that the leader cannot reach. Cleared when the leader has been silent for too long.
     down: Vec<NodeId>,
-    /// Until then, requests wait for the authority's first answer. 0 once it has arrived.
+    /// Until then, requests wait for the leader's first answer. 0 once it has arrived.
     awaited_until_ms: u64,
     granted_ms: u64,
     /// When the latest answered heartbeat was sent.
@@ -109,7 +109,7 @@ impl Follower {
         &self.table
     }
 
-    /// Returns whether this coordinator has just started and still expects the authority's first answer. Requests that
+    /// Returns whether this coordinator has just started and still expects the leader's first answer. Requests that
     /// fail now would be served a moment later.
     pub(crate) fn awaits_table(&self) -> bool {
         self.last_ms < self.awaited_until_ms
@@ -122,7 +122,7 @@ impl Follower {
             self.table.members.get(number)
         };
         let slot = self.table.served(self.table.slots.get(slot));
-        let Some(number) = slot.owner else {
+        let Some(number) = slot.primary else {
             let is_down = self.table.members.is_empty()
                 || self.table.is_parked()
                 || giver().is_some_and(|it| self.is_down(it.id) && !self.has_heir(it.id));
@@ -168,14 +168,14 @@ impl Follower {
         self.last_ms = self.last_ms.max(now_ms);
     }
 
-    /// Returns a heartbeat for the authority if one is due.
+    /// Returns a heartbeat for the leader if one is due.
     pub(crate) fn tick(&mut self, now_ms: u64) -> Option<Heartbeat> {
         self.catch_up(now_ms);
         if now_ms >= self.grace_until_ms {
             self.closed.append(&mut self.unsure);
         }
         if now_ms >= self.granted_ms + SILENT_MS {
-            // What the authority said about others is outdated by now; what this process has seen itself is not.
+            // What the leader said about others is outdated by now; what this process has seen itself is not.
             self.down.clear();
         }
         (now_ms >= self.next_ms).then(|| self.heartbeat(now_ms))
@@ -208,7 +208,7 @@ impl Follower {
         }
     }
 
-    /// Handles the authority's news of a change. Returns a heartbeat that asks for it, if one may be sent yet.
+    /// Handles the leader's news of a change. Returns a heartbeat that asks for it, if one may be sent yet.
     pub(crate) fn news(&mut self, now_ms: u64, epoch: Epoch) -> Option<Heartbeat> {
         self.see(epoch);
         self.next_ms = self.next_ms.min(self.sent_ms + HEARTBEAT_GAP_MS);
@@ -223,7 +223,7 @@ impl Follower {
         }
     }
 
-    /// Handles the authority's answer. Returns whether to route waiting requests again.
+    /// Handles the leader's answer. Returns whether to route waiting requests again.
     pub(crate) fn grant(&mut self, now_ms: u64, grant: &Grant) -> bool {
         let is_old = grant.epoch < self.table.epoch || grant.sent_ms < self.answered_ms;
         if grant.incarnation != self.identity.incarnation || is_old {
@@ -254,7 +254,7 @@ impl Follower {
     /// Returns the address of another process that has the sender's id and may still be running. Then the heartbeat has
     /// no effect.
     ///
-    /// The rule is that of the authority: a lease ends at most `RETURN_MS` after the last heartbeat.
+    /// The rule is that of the leader: a lease ends at most `RETURN_MS` after the last heartbeat.
     pub(crate) fn id_holder(&self, now_ms: u64, heartbeat: &Heartbeat) -> Option<&str> {
         let last = self.heard.get(&heartbeat.id)?;
         let is_next =
@@ -309,7 +309,7 @@ impl Follower {
             Refusal::NotMine(epoch) if epoch > self.table.epoch => {
                 (Retry::Again, self.news(now_ms, epoch))
             }
-            // The link announces our table to the node, which then asks the authority for it.
+            // The link announces our table to the node, which then asks the leader for it.
             Refusal::NotMine(_) => (Retry::Again, None),
             Refusal::NoLease => (Retry::Fail, None),
         }
@@ -335,14 +335,14 @@ mod tests {
         }
     }
 
-    /// Returns a coordinator that has heard the owner of slot 0 at 10 ms, the number of that node, and its heartbeat.
+    /// Returns a coordinator that has heard the primary of slot 0 at 10 ms, the number of that node, and its heartbeat.
     fn with_a_node() -> (Follower, u16, Heartbeat) {
         let identity = Identity { id: NodeId([9; 20]), incarnation: 1, address: "h:1".to_owned() };
         let mut follower = Follower::new(identity, 0);
         let (id, address) = (NodeId([1; 20]), "h:2".to_owned());
         let mut table = Table { epoch: 5, ..Table::default() };
         let number = table.admit(Member { id, address: address.clone(), capacity: 1 });
-        table.set_owner(0..9, Some(number));
+        table.set_primary(0..9, Some(number));
         follower.grant(10, &grant(&table, vec![]));
         let heartbeat = follower.tick(10).unwrap();
         let heard = Heartbeat { id, address, incarnation: 7, beat: 100, epoch: 5, ..heartbeat };
@@ -358,7 +358,7 @@ mod tests {
         assert_eq!(follower.route(0), Route::Down, "nobody is a member");
         let mut table = Table { epoch: 5, ..Table::default() };
         let number = table.admit(Member { id: node, address: "h:2".to_owned(), capacity: 1 });
-        table.set_owner(0..9, Some(number));
+        table.set_primary(0..9, Some(number));
         assert!(follower.grant(10, &grant(&table, vec![])));
         assert_eq!(follower.route(8), Route::Wait, "it has not said that it serves it");
         let heartbeat = follower.tick(10).unwrap();
@@ -369,7 +369,7 @@ mod tests {
         );
         assert_eq!(follower.route(8), Route::To(number));
         assert_eq!(follower.route(9), Route::Wait);
-        // A node is down if the authority says so, until the authority has been silent for too long, or if its
+        // A node is down if the leader says so, until the leader has been silent for too long, or if its
         // connection is closed.
         assert!(follower.grant(20, &grant(&table, vec![node])));
         assert_eq!(follower.route(0), Route::Down);
@@ -399,7 +399,7 @@ mod tests {
         follower.tick(99 + RETURN_MS);
         assert!(follower.awaits_table());
         follower.tick(100 + RETURN_MS);
-        assert!(!follower.awaits_table(), "there may be no authority");
+        assert!(!follower.awaits_table(), "there may be no leader");
         // The cluster may have no nodes yet. Requests that wait must learn that.
         let mut follower = start();
         let answer = grant(&Table::default(), vec![]);
@@ -414,7 +414,7 @@ mod tests {
         let mut follower = Follower::new(identity, 0);
         let mut table = Table { epoch: 5, ..Table::default() };
         let number = table.admit(Member { id: node, address: "h:2".to_owned(), capacity: 1 });
-        table.set_owner(0..9, Some(number));
+        table.set_primary(0..9, Some(number));
         follower.grant(10, &grant(&table, vec![]));
         let heartbeat = follower.tick(10).unwrap();
         let mut heard = Heartbeat { id: node, epoch: 5, beat: 1, ..heartbeat };

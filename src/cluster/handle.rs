@@ -55,11 +55,11 @@ pub(crate) enum Order {
 /// An order that concerns one node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Errand {
-    /// This owner has to swap roles with its standby.
+    /// This primary has to swap roles with its standby.
     Failover(NodeId),
     /// The slots of this node are not to wait for it any longer.
     Abandon(NodeId),
-    /// This machine is gone for good, so there may be an owner too many.
+    /// This machine is gone for good, so there may be a primary too many.
     Shrink(String),
 }
 
@@ -84,9 +84,9 @@ pub(crate) struct ClusterHandle {
     pub(crate) secret: Secret,
     /// The slots that this node may serve, for each worker. `None` on coordinators.
     pub(crate) fences: Option<Fences>,
-    /// Slots whose owners are copying their keys here.
+    /// Slots whose primaries are copying their keys here.
     pub(crate) imports: Imports,
-    /// The nodes that want to join, while this coordinator is the authority. A worker connects to them. `None` if
+    /// The nodes that want to join, while this coordinator is the leader. A worker connects to them. `None` if
     /// nobody does: on nodes, and in simulations.
     pub(crate) ports: watch::Sender<Option<Ports>>,
     /// The slot table that the workers route by. Those of a node only pass on messages, without announcing tables, so
@@ -104,22 +104,22 @@ pub(crate) struct ClusterHandle {
     pub(crate) leavers: Mutex<Leavers>,
     /// The stop of the whole cluster.
     pub(crate) stop: stop::Handle,
-    /// What the authority advises about the feature level.
+    /// What the leader advises about the feature level.
     pub(crate) level_advice: Mutex<Option<String>>,
-    /// Whom slots wait for, as the authority describes it.
+    /// Whom slots wait for, as the leader describes it.
     pub(crate) waits: Mutex<Vec<String>>,
-    /// What this member says of its process, and what the authority has said of all.
+    /// What this member says of its process, and what the leader has said of all.
     pub(crate) card: OnceLock<Card>,
     pub(crate) register: Mutex<Arc<Register>>,
     /// This coordinator has `--authority`.
     pub(crate) is_told_to_found: AtomicBool,
     /// The process of this node is to end, so its standby may take its place.
     pub(crate) is_ending: AtomicBool,
-    /// This node would rather save its keys than have their next owners evict others.
+    /// This node would rather save its keys than have their next primaries evict others.
     pub(crate) forbids_eviction: AtomicBool,
     /// A switchover has stopped this node. Its standby might miss a flush, which no fence checks.
     pub(crate) is_halted: AtomicBool,
-    /// This coordinator hears no majority of the voters, or has heard no authority for longer than an election takes.
+    /// This coordinator hears no majority of the voters, or has heard no leader for longer than an election takes.
     pub(crate) lacks_quorum: AtomicBool,
     /// The leader sends the clients of this coordinator to others, which reach more nodes.
     pub(crate) is_withdrawn: AtomicBool,
@@ -213,7 +213,7 @@ impl ClusterHandle {
         if let Some((member, own)) = here.zip(own) {
             member.address = own;
         }
-        let route = |slot| table.slots.get(slot).owner.map_or(Route::Wait, Route::To);
+        let route = |slot| table.slots.get(slot).primary.map_or(Route::Wait, Route::To);
         self.routes.send_replace(Arc::new(SlotTable::of_table(&known, |_| false, route)));
     }
 
@@ -246,16 +246,16 @@ impl ClusterHandle {
         let has_own_problem =
             rescue.is_some() || view.status.iter().any(|status| status.refused.is_some());
         if let Some(rescue) = rescue.filter(|_| !report.serving) {
-            // This names the coordinators to start, while the last authority may be up.
+            // This names the coordinators to start, while the last leader may be up.
             report.problem = rescue;
         }
-        if let Some(status) = view.status.as_ref().filter(|_| report.authority_heard) {
+        if let Some(status) = view.status.as_ref().filter(|_| report.leader_heard) {
             report.slots_to_move = status.planned.into();
             report.copied_percent = status.copied_percent();
         }
         let is_stopping =
             self.stop.phase().is_some_and(|it| it >= Phase::Saving && it != Phase::Failed);
-        if (view.table.is_parked() || is_stopping) && report.authority_heard && !has_own_problem {
+        if (view.table.is_parked() || is_stopping) && report.leader_heard && !has_own_problem {
             (report.serving, report.problem) = (false, self.why_parked(&view));
         }
         report
@@ -386,7 +386,7 @@ impl ClusterHandle {
         warnings.extend(
             self.level_advice.lock().clone().map(|text| Warning::new(Warning::FEATURE_LEVEL, text)),
         );
-        if self.service.borrow().is_authority_heard() {
+        if self.service.borrow().is_leader_heard() {
             let waits = self.waits.lock().clone().into_iter();
             warnings.extend(waits.map(|text| Warning::new(Warning::SLOTS_WAIT, text)));
         }
@@ -461,7 +461,7 @@ impl ClusterHandle {
         };
     }
 
-    /// Returns the nodes with slots that are up according to the authority, but to which this coordinator cannot
+    /// Returns the nodes with slots that are up according to the leader, but to which this coordinator cannot
     /// connect.
     pub(crate) fn unreachable(&self) -> Vec<Unreachable> {
         let failures = self.failures.lock().clone();

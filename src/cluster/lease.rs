@@ -3,7 +3,7 @@
 //! A table takes effect in two steps. First, the node publishes a new fence with only those slots that it held before
 //! and still holds. Once no request under an older fence is in flight and the gained slots are empty
 //! ([`Action::Settle`], [`Lease::settled`]), it publishes another fence with all of its slots. Only then do its
-//! heartbeats name the new table, which tells the authority that the node has given up the slots that this table took.
+//! heartbeats name the new table, which tells the leader that the node has given up the slots that this table took.
 
 pub(super) mod clock;
 pub(super) mod fence;
@@ -26,19 +26,19 @@ use std::sync::Arc;
 pub(crate) enum Action {
     /// Send this heartbeat to every coordinator.
     Send(Heartbeat),
-    /// Copy the keys of these slots, and of no others, to their next owners, as the node will lose them. Report
+    /// Copy the keys of these slots, and of no others, to their next primaries, as the node will lose them. Report
     /// progress to [`Lease::set_copied`].
     Copy(Vec<Move>),
     /// Check requests that are read from now on against this fence.
     Publish(Arc<Fence>),
     /// Once all requests under fences older than the last published one are done, complete the copies of these slots at
-    /// their next owner. Nobody has owned them since the table of this epoch took them from the node.
+    /// their next primary. Nobody has owned them since the table of this epoch took them from the node.
     HandOver(Vec<(Range<u16>, Epoch)>),
     /// Once all requests under fences older than the last published one are done, remove all keys of these slots, then
-    /// call [`Lease::settled`] with the epoch. Keep keys that the last owner has copied here if it handed over the slot
+    /// call [`Lease::settled`] with the epoch. Keep keys that the last primary has copied here if it handed over the slot
     /// in exactly the epoch given with it. Calls for an epoch before the latest requested one have no effect.
     Settle(Epoch, Vec<(Range<u16>, Epoch)>),
-    /// The node's slots have new owners: it may stop.
+    /// The node's slots have new primaries: it may stop.
     Left,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct Lease {
     report: Report,
     /// The last stream that has stalled, and since when.
     stall: Option<(u64, u64)>,
-    /// The stream from whose owner the node has to take over. Until it has, tables have no effect.
+    /// The stream from whose primary the node has to take over. Until it has, tables have no effect.
     promotion: Option<u64>,
     /// The epoch that began the tenure of this process; 0 if it has none.
     basis: Epoch,
@@ -156,7 +156,7 @@ impl Lease {
         self.sent_ms = now_ms;
         self.next_ms = now_ms + if self.report.is_ending { ENDING_MS } else { HEARTBEAT_MS };
         let Identity { id, ref address, .. } = self.identity;
-        // This keeps even an authority that knows no standbys from giving it slots.
+        // This keeps even a leader that knows no standbys from giving it slots.
         let is_standby = self.table.is_standby(id, address, self.report.is_standby)
             && self.report.machine.is_empty();
         vec![Action::Send(Heartbeat {
@@ -177,14 +177,14 @@ impl Lease {
         })]
     }
 
-    /// Returns whether it must not accept another authority: it has a table, and holds a lease. An authority that has
+    /// Returns whether it must not accept another leader: it has a table, and holds a lease. A leader that has
     /// no table yet binds nobody.
     pub(crate) fn is_bound(&self, now_ms: u64) -> bool {
         self.table.epoch > 0 && self.fence.holds(now_ms)
     }
 
     /// Returns the slots for which the node must refuse copies: its own ones, and all until it has a table. An earlier
-    /// process may have served any of them, while their last owner still repeats its handover with a valid ticket.
+    /// process may have served any of them, while their last primary still repeats its handover with a valid ticket.
     pub(crate) fn closed_to_imports(&self) -> Vec<Range<u16>> {
         let is_standby =
             self.promotion.is_some() || self.table.stream_to(self.identity.id).is_some();
@@ -192,7 +192,7 @@ impl Lease {
         self.slots_of(&self.table).into_iter().map(|(run, _)| run).chain(all).collect()
     }
 
-    /// Handles the news that the authority has a table of this epoch, or another change.
+    /// Handles the news that the leader has a table of this epoch, or another change.
     pub(crate) fn news(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
         // Without a table, the node may still join another cluster than that of the sender.
         if self.table.epoch > 0 {
@@ -203,7 +203,7 @@ impl Lease {
 
     /// Handles a coordinator's link that announces a table of this epoch.
     pub(crate) fn linked(&mut self, now_ms: u64, epoch: Epoch) -> Vec<Action> {
-        // The coordinator may be of another cluster, which had a node here. So the authority is asked, but not told.
+        // The coordinator may be of another cluster, which had a node here. So the leader is asked, but not told.
         if epoch > self.table.epoch { self.heartbeat_soon(now_ms) } else { Vec::new() }
     }
 
@@ -233,7 +233,7 @@ impl Lease {
         self.heartbeat_soon(now_ms)
     }
 
-    /// Handles the authority's answer to a heartbeat.
+    /// Handles the leader's answer to a heartbeat.
     pub(crate) fn grant(&mut self, now_ms: u64, grant: &Grant) -> Vec<Action> {
         // The node has sent no heartbeat later than now.
         let is_mine = grant.incarnation == self.identity.incarnation && grant.sent_ms <= now_ms;
@@ -352,7 +352,7 @@ impl Lease {
     }
 
     /// Returns own slots that others may have owned since this node last held them, with the epoch in which their last
-    /// owner lost them.
+    /// primary lost them.
     fn gained(&self) -> Vec<(Range<u16>, Epoch)> {
         let mut gained = Vec::new();
         for (run, slot) in self.slots_of(&self.table) {
@@ -369,7 +369,7 @@ impl Lease {
         let mut taken = Vec::new();
         for (run, was) in self.slots_of(last) {
             for (run, is) in self.table.slots.within(run) {
-                if is.owner.is_none() && is.after == was.since {
+                if is.primary.is_none() && is.after == was.since {
                     let own = self.held.within(run).filter(|&(_, held)| held == was.since);
                     taken.extend(own.map(|(run, _)| (run, is.since)));
                 }
@@ -387,7 +387,7 @@ impl Lease {
 
 #[cfg(test)]
 mod tests {
-    use super::super::failover::pairs::{Duty, Heritage, Stream};
+    use super::super::failover::pairs::{Duty, HeldSlots, Stream};
     use super::super::table::Member;
     use super::fence::Refusal;
     use super::*;
@@ -406,7 +406,7 @@ mod tests {
                 table.admit(Member { id, address: "h:1".to_owned(), capacity: 1 });
             }
         }
-        table.set_owner(slots, Some(u16::from(!is_ours)));
+        table.set_primary(slots, Some(u16::from(!is_ours)));
         table
     }
 
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_a_stall_only_while_it_hears_the_authority() {
+    fn reports_a_stall_only_while_it_hears_the_leader() {
         let (mut lease, first) = (lease(), table(&Table::default(), 3, 0..100, true));
         lease.stalled(100, 7);
         lease.grant(110, &grant(90, &first));
@@ -495,13 +495,13 @@ mod tests {
         let member = |id| Member { id, address: "h:1".to_owned(), capacity: 1 };
         let mut paired = Table { epoch: 3, ..Table::default() };
         let number = paired.admit(member(NodeId([2; 20])));
-        paired.set_owner(0..100, Some(number));
+        paired.set_primary(0..100, Some(number));
         let stream = Stream {
             number: 3,
             standby: member(ME),
             is_in_sync: true,
             is_switching: false,
-            owner_incarnation: 1,
+            primary_incarnation: 1,
             standby_incarnation: 5,
             standby_saves: false,
             standby_logs: false,
@@ -559,7 +559,7 @@ mod tests {
         let mut later = Table { epoch: 5, ..promoted };
         later.take(0..100, Some(0));
         later.epoch = 6;
-        later.set_owner(0..100, Some(0));
+        later.set_primary(0..100, Some(0));
         let actions = lease.grant(10, &grant(10, &admitted_empty(&later, 9)));
         // The epoch 5 would keep the keys of that handover.
         assert!(
@@ -572,14 +572,14 @@ mod tests {
         let ([mut paired, _], mut lease) = (takeover(true), lease());
         paired.take(0..100, Some(0));
         paired.epoch = 4;
-        paired.set_owner(0..100, Some(0));
+        paired.set_primary(0..100, Some(0));
         let mut paired = admitted_empty(&paired, 5);
         lease.grant(0, &grant(0, &paired));
         paired.epoch = 6;
         paired.promote(0, Member { id: ME, address: "h:1".to_owned(), capacity: 1 }, 3, false);
         paired.begin_tenure(0, (5, false, false), 3);
         lease.grant(10, &grant(10, &paired));
-        let actions = lease.promote(10, Heritage::default());
+        let actions = lease.promote(10, HeldSlots::default());
         let is_void =
             |it: &Action| matches!(it, Action::Settle(6, runs) if runs[..] == [(0..100, 0)]);
         assert!(actions.iter().any(is_void), "{actions:?}");
@@ -615,7 +615,7 @@ mod tests {
             other => panic!("{other:?}"),
         };
         assert_eq!(seen(lease.news(0, 900)), 0);
-        // An authority without a table does not keep the node from joining another one.
+        // A leader without a table does not keep the node from joining another one.
         lease.grant(10, &Grant { update: None, ..grant(0, &Table::default()) });
         assert!(lease.fence().holds(10) && !lease.is_bound(10));
         lease.grant(10, &grant(0, &table(&Table::default(), 3, 0..100, false)));

@@ -35,7 +35,7 @@ const REPORT_MS: u64 = 1000;
 /// How long prepared transactions may take to commit before the node seals, and how often the node checks.
 const COMMIT_MS: u64 = 300;
 const COMMIT_CHECK_MS: u64 = 5;
-/// A stop of the cluster counts as called off if the authority says nothing of it for this long.
+/// A stop of the cluster counts as called off if the leader says nothing of it for this long.
 const UNHEARD_MS: u64 = 2000;
 /// A server waits for so many replication streams at most. A full sync that fails each time would look like progress.
 const STREAMS_MAX: u8 = 3;
@@ -54,7 +54,7 @@ pub(crate) struct Facts {
     pub(crate) saves: bool,
     /// The store has the keys of a file, or is loading them, and no table has admitted the node yet.
     pub(crate) has_file: bool,
-    /// The node owns slots, or has the keys of slots that are between two owners.
+    /// The node owns slots, or has the keys of slots that are between two primaries.
     pub(crate) has_slots: bool,
     pub(crate) parked: Parked,
     pub(crate) has_coordinators: bool,
@@ -139,7 +139,7 @@ pub(crate) enum Exit {
     /// Its file.
     Saved,
     Parked,
-    /// Nothing. `has_asked` is set if it has asked the authority to let it go.
+    /// Nothing. `has_asked` is set if it has asked the leader to let it go.
     Left {
         has_asked: bool,
     },
@@ -247,7 +247,7 @@ impl Life {
         }
     }
 
-    /// Handles the authority's permission to go, and any other end of a handover.
+    /// Handles the leader's permission to go, and any other end of a handover.
     pub(crate) fn release(&mut self, now_ms: u64) {
         let lost_before = match self.phase {
             Phase::HandingOver { lost_before, .. } => Some(lost_before),
@@ -259,7 +259,7 @@ impl Life {
         self.phase = Phase::Reporting { end_ms: now_ms + REPORT_MS, lost_before };
     }
 
-    /// Handles the order to save for a stop of the cluster, which the authority repeats.
+    /// Handles the order to save for a stop of the cluster, which the leader repeats.
     pub(crate) fn join_cluster_stop(&mut self, now_ms: u64, number: u32) {
         match &mut self.phase {
             Phase::Sealed(seal) => {
@@ -331,7 +331,7 @@ impl Life {
         self.seal().is_some()
     }
 
-    /// Returns whether next owners must refuse keys of this node for which they have no room: the node saves those.
+    /// Returns whether next primaries must refuse keys of this node for which they have no room: the node saves those.
     pub(crate) fn forbids_eviction(&self, lease: &Lease, facts: &Facts) -> bool {
         self.outlook(lease, facts).is_some()
     }
@@ -500,7 +500,7 @@ impl Life {
         if facts.parked == Parked::Saved {
             return Some(self.exit(Exit::Parked));
         }
-        // The authority knows whether another node is about to join. If not, it lets the last one go at once.
+        // The leader knows whether another node is about to join. If not, it lets the last one go at once.
         if !facts.has_coordinators && (lease.is_only_member() || !facts.has_slots) {
             return Some(self.finish(lease, facts, false));
         }
@@ -628,13 +628,13 @@ impl Life {
 }
 
 impl Facts {
-    /// Returns whether the node can count on an authority.
+    /// Returns whether the node can count on a leader.
     pub(crate) fn has_lease(&self, lease: &Lease) -> bool {
         lease.fence().holds(self.now_ms) && !(self.is_deserted && lease.table().has_tenures())
     }
 
     /// Returns whether a node of a server that sends no stream is about to: a standby for it is starting, or it is a
-    /// standby itself that is just becoming the owner.
+    /// standby itself that is just becoming the primary.
     fn expects_stream(&self, lease: &Lease) -> bool {
         let received = lease.table().stream_to(lease.id());
         self.outlook.is_some_and(|outlook| {

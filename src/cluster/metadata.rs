@@ -1,7 +1,7 @@
-//! What the authority stores for all members beside the slot table: the feature level, users, settings and indexes.
+//! What the leader stores for all members beside the slot table: the feature level, users, settings and indexes.
 //! It has a version of its own, since each new epoch cancels every WATCH.
 //!
-//! 1. A member sends an [`Edit`] to the authority, which makes the result durable.
+//! 1. A member sends an [`Edit`] to the leader, which makes the result durable.
 //! 2. From then on, every grant brings the result to a member that lacks it. Heartbeats confirm it.
 //! 3. The edit is answered when each member has confirmed it, or its last grant without it has expired.
 //!
@@ -25,7 +25,7 @@ pub(crate) struct Stamp {
     pub(crate) lineage: u64,
     /// 0 before the first edit. It is at least the time of the edit, so that a restored directory reuses none.
     pub(crate) version: u64,
-    /// How often an authority has got it back from a member.
+    /// How often a leader has got it back from a member.
     pub(crate) restores: u64,
     /// The feature level.
     pub(crate) level: u16,
@@ -114,16 +114,16 @@ pub(crate) enum Edit {
     Unset(Vec<String>),
     /// The name and value of a coordinator's flag. It does not replace what CONFIG SET has stored.
     Flag(String, String),
-    /// A step of the authority towards other rules of `colocate`.
+    /// A step of the leader towards other rules of `colocate`.
     Propose(Option<Proposal>),
-    /// The authority's own rules of `colocate`.
+    /// The leader's own rules of `colocate`.
     Automatic(Vec<AutomaticRule>),
     CreateIndex(Definition),
     /// Removes the indexes that have these ids.
     DropIndexes(Vec<u64>),
     /// Raises the feature level.
     Upgrade(u16),
-    /// The copy of a member, for an authority that has lost edits with its directory.
+    /// The copy of a member, for a leader that has lost edits with its directory.
     Restore(Box<Metadata>),
 }
 

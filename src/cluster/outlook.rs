@@ -1,14 +1,14 @@
 //! What the coordinator of a `larder server` can tell about a stop of its own server, or of the next one.
 //!
-//! Every coordinator gets the heartbeats of all nodes and the authority's status, so a server needs to ask nobody, and
+//! Every coordinator gets the heartbeats of all nodes and the leader's status, so a server needs to ask nobody, and
 //! the leader may be of any release. The answers may be a second old. No rule of safety depends on them: a node that
 //! hands its keys over in vain still saves them, and one that saves without need has its standby take over.
 
 use super::status::machines::Register;
 use super::status::warnings::{HeldStop, Profile};
 use super::status::{MemberState, MemberStatus, Status};
-use crate::cluster::authority::matching::{Market, Site};
 use crate::cluster::failover::pairs::Stream;
+use crate::cluster::leader::matching::{Market, Site};
 use crate::cluster::protocol::message::Role;
 use crate::cluster::table::{Member, NodeId, Table};
 use std::collections::BTreeMap;
@@ -22,11 +22,11 @@ pub(crate) const OUTAGE_MS: u64 = 10_000;
 /// What the rest of the cluster can do for a server that stops.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Outlook {
-    /// An authority remains when all stopping servers are gone.
+    /// A leader remains when all stopping servers are gone.
     pub(crate) keeps_majority: bool,
     /// A server that stays has a node which is starting or idle, and so may become a standby.
     pub(crate) expects_standby: bool,
-    /// The owners that stay have free memory for the keys of those that stop.
+    /// The primaries that stay have free memory for the keys of those that stop.
     pub(crate) has_room: bool,
 }
 
@@ -57,12 +57,12 @@ pub(super) struct Surroundings<'a> {
 impl Surroundings<'_> {
     pub(super) fn outlook(&self) -> Outlook {
         let (mut needed, mut free) = (0_u64, 0_u64);
-        for owner in self.table.members.values() {
-            match self.profiles.get(&owner.id) {
-                Some(it) if it.pairing.is_ending || self.nodes.contains(&owner.id) => {
+        for primary in self.table.members.values() {
+            match self.profiles.get(&primary.id) {
+                Some(it) if it.pairing.is_ending || self.nodes.contains(&primary.id) => {
                     needed = needed.saturating_add(it.used_bytes);
                 }
-                Some(it) if self.is_up(owner.id) => free = free.saturating_add(it.free_bytes),
+                Some(it) if self.is_up(primary.id) => free = free.saturating_add(it.free_bytes),
                 _ => {}
             }
         }
@@ -98,15 +98,15 @@ impl Surroundings<'_> {
         }
         let stays =
             |id| self.is_up(id) && self.profiles.get(&id).is_some_and(|it| !it.pairing.is_ending);
-        let is_whole = self.table.members.values().all(|owner| stays(owner.id));
-        for (&number, owner) in &self.table.members {
+        let is_whole = self.table.members.values().all(|primary| stays(primary.id));
+        for (&number, primary) in &self.table.members {
             let stream = self.table.stream(number).filter(|it| it.is_in_sync);
             let standby = stream.map(|it| it.standby.id);
-            if !self.nodes.contains(&owner.id) {
-                if !stays(owner.id) && standby.is_some_and(|id| self.nodes.contains(&id)) {
+            if !self.nodes.contains(&primary.id) {
+                if !stays(primary.id) && standby.is_some_and(|id| self.nodes.contains(&id)) {
                     return Some(format!(
                         "its standby has the only copy of the keys of {}",
-                        owner.address
+                        primary.address
                     ));
                 }
             // A full cluster without standbys could never be restarted, so its servers wait only for each other.
@@ -146,7 +146,7 @@ impl Surroundings<'_> {
         self.check_pairs().err()
     }
 
-    /// Pairs the nodes as the authority does, and fails unless each owner has that standby in sync.
+    /// Pairs the nodes as the leader does, and fails unless each primary has that standby in sync.
     fn check_pairs(&self) -> Result<(), String> {
         let site = |node: &Member| {
             let profile = self.profiles.get(&node.id).filter(|_| self.is_up(node.id));
@@ -160,9 +160,9 @@ impl Surroundings<'_> {
             capacity: it.capacity,
         };
         let (mut market, mut standbys) = (Market::default(), Vec::new());
-        for (&number, owner) in &self.table.members {
+        for (&number, primary) in &self.table.members {
             let stream = self.table.stream(number);
-            market.owners.push(site(owner)?);
+            market.primaries.push(site(primary)?);
             market.current.push(stream.map(|_| standbys.len()));
             if let Some(Stream { standby, is_in_sync, .. }) = stream {
                 let site = site(&self.member(standby.id).map_or_else(|| standby.clone(), entry))?;
@@ -178,15 +178,15 @@ impl Surroundings<'_> {
                 standbys.push(idle.id);
             }
         }
-        for ((owner, due), current) in
+        for ((primary, due), current) in
             self.table.members.values().zip(market.matched()).zip(&market.current)
         {
             // A standby with a broken disk never gets in sync, which must not keep a sound server out of service.
             let is_possible = due.is_some_and(|at| {
                 !market.standbys[at].is_failing || self.nodes.contains(&standbys[at])
             });
-            if is_possible && (due != *current || !self.table.is_protected(owner.id)) {
-                return Err(format!("the standby of {} is not in sync yet", owner.address));
+            if is_possible && (due != *current || !self.table.is_protected(primary.id)) {
+                return Err(format!("the standby of {} is not in sync yet", primary.address));
             }
         }
         Ok(())
@@ -196,7 +196,7 @@ impl Surroundings<'_> {
         let all = self.status.group.iter().flat_map(|group| &group.voters);
         let voters: Vec<_> = all.filter(|it| it.is_voter).collect();
         if voters.is_empty() {
-            return self.staying().any(|it| it.is_authority);
+            return self.staying().any(|it| it.is_leader);
         }
         // A spare coordinator gets the vote of one that stops.
         let is_removed = |id| self.status.group.iter().any(|group| group.removed.contains(&id));

@@ -1,6 +1,6 @@
 //! Parked slots, by which a cluster below feature level 2 stops: a handover from a node to itself, which may lead through a file.
 //!
-//! One table parks all slots. They have no owner in it, so no release serves them. The next table gives them back,
+//! One table parks all slots. They have no primary in it, so no release serves them. The next table gives them back,
 //! and the rule *ticket* lets each node keep its keys.
 //!
 //! Rule *parked*: a node loads a snapshot only if a lease brings it the very table under which it was saved. Then
@@ -18,7 +18,7 @@ const PARKED: u16 = 1 << 15;
 impl Slot {
     /// Returns the number of the member for which it is parked.
     pub(crate) fn parked_for(self) -> Option<u16> {
-        self.next.filter(|_| self.owner.is_none())?.checked_sub(PARKED)
+        self.next.filter(|_| self.primary.is_none())?.checked_sub(PARKED)
     }
 }
 
@@ -38,13 +38,13 @@ impl Table {
         slots
     }
 
-    /// Returns the next table, which parks all slots for their owners.
+    /// Returns the next table, which parks all slots for their primaries.
     pub(crate) fn parked(&self, epoch: Epoch) -> Table {
         let mut next = Table { epoch, ..self.clone() };
         for (run, slot) in self.slots.iter() {
-            next.take(run, slot.owner.map(|number| number | PARKED));
+            next.take(run, slot.primary.map(|number| number | PARKED));
         }
-        // The owners return as new processes, with their keys.
+        // The primaries return as new processes, with their keys.
         self.pairs().for_each(|(number, ..)| next.set_stream(number, None));
         next
     }
@@ -53,7 +53,7 @@ impl Table {
     pub(crate) fn resumed(&self, epoch: Epoch) -> Table {
         let mut next = Table { epoch, ..self.clone() };
         for (run, slot) in self.slots.iter() {
-            next.set_owner(run, slot.parked_for());
+            next.set_primary(run, slot.parked_for());
         }
         next
     }

@@ -1,7 +1,7 @@
 //! Whether coordinators can connect to nodes that want to join.
 //!
-//! The authority hears a node at its port for members, but requests need its port for clients. A node gets slots only
-//! after the authority has connected to the latter, since nobody could serve them otherwise. The authority names the
+//! The leader hears a node at its port for members, but requests need its port for clients. A node gets slots only
+//! after the leader has connected to the latter, since nobody could serve them otherwise. The leader names the
 //! nodes, and a worker of the same coordinator connects to them (`coordinator/backend/joining.rs`).
 
 use super::table::NodeId;

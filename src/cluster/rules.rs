@@ -4,7 +4,7 @@ use super::SLOTS;
 
 /// Duration of a lease, from when the node sent the heartbeat that it answers, by the node's clock.
 pub(crate) const LEASE_MS: u64 = 1500;
-/// How much longer than the lease the authority waits, by its own clock, before it considers the lease expired. This
+/// How much longer than the lease the leader waits, by its own clock, before it considers the lease expired. This
 /// allows clocks to differ in rate by 13 %; quartz clocks differ by 0.01 %.
 pub(crate) const MARGIN_MS: u64 = 200;
 /// Interval between heartbeats of a member.
@@ -17,14 +17,14 @@ pub(crate) const SILENT_MS: u64 = 1500;
 pub(crate) const ELECTION_MAX_MS: u64 = 4000;
 /// How long requests wait for a takeover. An election may have to precede it.
 pub(crate) const TAKEOVER_MAX_MS: u64 = 6000;
-/// Interval between ticks of the authority.
+/// Interval between ticks of the leader.
 pub(crate) const TICK_MS: u64 = 50;
 /// The same while the cluster is stable. Waking up is most of what an idle coordinator costs.
 pub(crate) const IDLE_TICK_MS: u64 = 200;
 /// A member that did nothing for this long, by its own clock, was paused: its process was stopped, or its machine was
 /// suspended or is overloaded. It does not hold that time against others.
 pub(crate) const STALL_MS: u64 = 500;
-/// Time for others to reconnect and to send heartbeats after a start of the authority, or after a pause in which leases
+/// Time for others to reconnect and to send heartbeats after a start of the leader, or after a pause in which leases
 /// ended. Until then no member is considered lost, and no slot moves.
 pub(super) const RETURN_MS: u64 = LEASE_MS + MARGIN_MS;
 /// Joins and changes of capacity enter the table after this long without another one, ...
@@ -40,14 +40,14 @@ pub(super) const RETRY_MAX_MS: u64 = 2000;
 /// Minimum interval between steps in which slots of live members move. Copied slots also wait this long at most for those
 /// of other members, to move in the same step.
 pub(crate) const STEP_MS: u64 = 100;
-/// Minimum time between assigning slots that had no owner and the next step. Requests for keys of many slots wait until
-/// all of these slots have owners.
+/// Minimum time between assigning slots that had no primary and the next step. Requests for keys of many slots wait until
+/// all of these slots have primaries.
 pub(super) const REST_MS: u64 = 50;
 /// Default number of slots per step: all that are copied. A step takes about as long for many slots as for one, and
 /// clients that use these slots wait in each step.
 pub(crate) const STEP_SLOTS: u16 = SLOTS as u16;
-/// Slots are taken from an owner that makes no progress with copying them for this long. Scripts can keep the next
-/// owner from replying for some seconds.
+/// Slots are taken from a primary that makes no progress with copying them for this long. Scripts can keep the next
+/// primary from replying for some seconds.
 pub(super) const COPY_STALL_MS: u64 = 6000;
 /// The port of a node is tried this long after its connection has closed: a dying process closes one after the other.
 pub(super) const PROBE_AFTER_MS: u64 = 100;
@@ -55,7 +55,7 @@ pub(super) const PROBE_AFTER_MS: u64 = 100;
 pub(super) const ENDING_MS: u64 = 100;
 /// Processes that are not members and have been silent for this long are forgotten.
 pub(crate) const FORGET_MS: u64 = 60_000;
-/// Maximum number of members that an authority knows. Heartbeats of others are ignored.
+/// Maximum number of members that a leader knows. Heartbeats of others are ignored.
 pub(crate) const PEERS_MAX: usize = 2000;
 
 /// The rules that prevent stale reads and lost keys, see [`super`]. All of them apply, unless a test removes one.
@@ -63,7 +63,7 @@ pub(crate) const PEERS_MAX: usize = 2000;
 pub(super) struct Rules {
     /// A node serves only slots that a table from a lease assigns to it.
     pub(super) table: bool,
-    /// A node drops its keys of a slot that has had another owner since it last held it.
+    /// A node drops its keys of a slot that has had another primary since it last held it.
     pub(super) drop: bool,
     /// A node stops serving when its lease ends.
     pub(super) lease: bool,
@@ -73,35 +73,35 @@ pub(super) struct Rules {
     pub(super) floor: bool,
     /// A node confirms that it has given up slots once no request that started before is in flight.
     pub(super) settle: bool,
-    /// A slot gets its next owner once the last one has given it up, or its lease has certainly expired.
+    /// A slot gets its next primary once the last one has given it up, or its lease has certainly expired.
     pub(super) wait: bool,
     /// A lost node gets no lease while the table that takes its slots is being decided.
     pub(super) withhold: bool,
     /// A restarted node gets a lease once that of its last incarnation has certainly expired.
     pub(super) incarnation: bool,
-    /// A restarted authority grants and moves nothing until every lease of its last incarnation has certainly expired.
+    /// A restarted leader grants and moves nothing until every lease of its last incarnation has certainly expired.
     pub(super) restart: bool,
-    /// An authority stops if a member knows a table that it does not.
+    /// A leader stops if a member knows a table that it does not.
     pub(super) refuse: bool,
     /// Nodes copy the keys of slots that they will lose. Not a safety rule: tests can disable copying.
     pub(super) copies: bool,
-    /// After a pause, an authority gives members time to send heartbeats, as after a start.
+    /// After a pause, a leader gives members time to send heartbeats, as after a start.
     pub(super) pause: bool,
     /// Only a standby that a table records as in sync takes over.
     pub(super) sync: bool,
     /// A report that a standby has caught up counts only for the stream that it names.
     pub(super) number: bool,
-    /// A standby takes over from a restarted owner only once the lease of the last process has certainly expired.
+    /// A standby takes over from a restarted primary only once the lease of the last process has certainly expired.
     pub(super) outlast: bool,
-    /// A restarted owner counts as lost.
+    /// A restarted primary counts as lost.
     pub(super) reborn: bool,
-    /// An owner that was replaced forgets under which epochs it held its slots.
+    /// A primary that was replaced forgets under which epochs it held its slots.
     pub(super) depose: bool,
-    /// In a switchover, the standby takes over once the owner has confirmed that it serves nothing.
+    /// In a switchover, the standby takes over once the primary has confirmed that it serves nothing.
     pub(super) halt: bool,
-    /// Slots whose handover has failed return to their last owner.
+    /// Slots whose handover has failed return to their last primary.
     pub(super) back: bool,
-    /// Slots between two owners wait until a promoted standby has said whether it has their keys.
+    /// Slots between two primaries wait until a promoted standby has said whether it has their keys.
     pub(super) inherit: bool,
     /// Only the process that the table names gets leases.
     pub(super) tenure: bool,

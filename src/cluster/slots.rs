@@ -1,7 +1,7 @@
-//! The owners of hash slots, in the form in which coordinators route by them.
+//! The primaries of hash slots, in the form in which coordinators route by them.
 
 use super::follower::Route;
-use super::table::annex::{Annex, Stream};
+use super::table::failover_state::{FailoverState, Stream};
 use super::table::runs::SlotRuns;
 use super::table::{Epoch, Member, NodeId, Slot, Table};
 use crate::slot::SLOTS;
@@ -11,14 +11,14 @@ use std::ops::RangeInclusive;
 /// Maximum number of nodes in a cluster, so that a cursor can name one.
 pub(crate) const NODES_MAX: usize = 1000;
 
-/// Nobody may serve the slot now, but it will have an owner soon.
+/// Nobody may serve the slot now, but it will have a primary soon.
 const UNASSIGNED: u16 = u16::MAX;
 /// Nobody serves the slot.
 const NOBODY: u16 = u16::MAX - 1;
 
 /// The destination of requests for a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Owner {
+pub(crate) enum Primary {
     /// The node at this position of the table.
     Node(usize),
     /// None yet, for some milliseconds.
@@ -44,15 +44,15 @@ pub(crate) struct SlotTable {
     epoch: Epoch,
     addresses: Vec<String>,
     nodes: Vec<Node>,
-    owners: Box<[u16]>,
-    /// When each slot last changed its owner.
+    primaries: Box<[u16]>,
+    /// When each slot last changed its primary.
     slots: SlotRuns<Slot>,
     /// The same by the numbers of the members, which a takeover does not change.
     by_number: SlotRuns<Slot>,
-    annex: Option<Box<Annex>>,
+    failover_state: Option<Box<FailoverState>>,
 }
 
-/// The owners of the slots in two tables.
+/// The primaries of the slots in two tables.
 pub(crate) struct Moves<'a> {
     now: &'a SlotRuns<Slot>,
     then: &'a SlotRuns<Slot>,
@@ -65,11 +65,11 @@ impl Moves<'_> {
         self.now.get(slot).since != self.then.get(slot).since
     }
 
-    pub(crate) fn has_new_owners(&self) -> bool {
-        self.now.iter().any(|(_, slot)| slot.owner.is_some() && slot.since > self.epoch)
+    pub(crate) fn has_new_primaries(&self) -> bool {
+        self.now.iter().any(|(_, slot)| slot.primary.is_some() && slot.since > self.epoch)
     }
 
-    /// Returns whether a slot may have had an owner that neither table shows.
+    /// Returns whether a slot may have had a primary that neither table shows.
     pub(crate) fn are_hidden(&self) -> bool {
         self.now.iter().any(|(run, now)| {
             self.then.within(run).any(|(_, then)| ![now.since, now.after].contains(&then.since))
@@ -94,25 +94,25 @@ impl SlotTable {
         if nodes.len() > NODES_MAX {
             return Err(format!("more than {NODES_MAX} nodes are named"));
         }
-        let owners = (0..SLOTS).map(|slot| (slot * nodes.len() / SLOTS) as u16).collect();
+        let primaries = (0..SLOTS).map(|slot| (slot * nodes.len() / SLOTS) as u16).collect();
         let node = |number| Node { id: None, number, is_down: false };
         Ok(SlotTable {
             epoch: 0,
             nodes: (0..nodes.len() as u16).map(node).collect(),
             addresses: nodes,
-            annex: None,
+            failover_state: None,
             slots: Table::default().slots,
             by_number: Table::default().slots,
-            owners,
+            primaries,
         })
     }
 
     /// Returns the slots of a node in a fixed list, given by its address.
     pub(crate) fn slots_of(&self, address: &str) -> Option<RangeInclusive<u16>> {
         let index = self.addresses.iter().position(|known| known == address)?;
-        let is_own = |owner: &u16| usize::from(*owner) == index;
-        let first = self.owners.iter().position(is_own)?;
-        let last = self.owners.iter().rposition(is_own)?;
+        let is_own = |primary: &u16| usize::from(*primary) == index;
+        let first = self.primaries.iter().position(is_own)?;
+        let last = self.primaries.iter().rposition(is_own)?;
         Some(first as u16..=last as u16)
     }
 
@@ -126,13 +126,13 @@ impl SlotTable {
         Self::without_nodes(UNASSIGNED)
     }
 
-    fn without_nodes(owner: u16) -> Self {
+    fn without_nodes(primary: u16) -> Self {
         SlotTable {
             epoch: 0,
             addresses: vec![],
             nodes: vec![],
-            owners: [owner; SLOTS].into(),
-            annex: None,
+            primaries: [primary; SLOTS].into(),
+            failover_state: None,
             slots: Table::default().slots,
             by_number: Table::default().slots,
         }
@@ -140,7 +140,7 @@ impl SlotTable {
 
     /// Returns whether the cluster's table is still unknown, but expected soon.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.nodes.is_empty() && self.owner(0) == Owner::Unassigned
+        self.nodes.is_empty() && self.primary(0) == Primary::Unassigned
     }
 
     /// Returns whether this is the table of a fixed list of nodes.
@@ -156,12 +156,12 @@ impl SlotTable {
     /// Returns whether there are nodes, but none serves. They may return with what they had.
     pub(crate) fn awaits_all(&self) -> bool {
         !self.nodes.is_empty()
-            && self.owners.iter().all(|owner| [NOBODY, UNASSIGNED].contains(owner))
+            && self.primaries.iter().all(|primary| [NOBODY, UNASSIGNED].contains(primary))
     }
 
-    /// Returns whether any slot is between two owners.
+    /// Returns whether any slot is between two primaries.
     pub(crate) fn has_unassigned(&self) -> bool {
-        self.owners.contains(&UNASSIGNED)
+        self.primaries.contains(&UNASSIGNED)
     }
 
     /// Converts a cluster's table for a coordinator, based on what this knows of the nodes, for example by
@@ -171,11 +171,11 @@ impl SlotTable {
         is_down: impl Fn(NodeId) -> bool,
         route: impl Fn(u16) -> Route,
     ) -> Self {
-        let mut owners: Box<[u16]> = [NOBODY; SLOTS].into();
+        let mut primaries: Box<[u16]> = [NOBODY; SLOTS].into();
         let members: Vec<_> = table.members.iter().collect();
         for (run, _) in table.slots.iter() {
             // The route is the same for all slots of a run.
-            let owner = match route(run.start) {
+            let primary = match route(run.start) {
                 Route::To(wanted) => {
                     let index = members.iter().position(|&(&number, _)| number == wanted);
                     index.map_or(NOBODY, |index| index as u16)
@@ -183,7 +183,7 @@ impl SlotTable {
                 Route::Wait => UNASSIGNED,
                 Route::Down => NOBODY,
             };
-            owners[run.start.into()..run.end.into()].fill(owner);
+            primaries[run.start.into()..run.end.into()].fill(primary);
         }
         let node = |&(&number, member): &(&u16, &Member)| Node {
             id: Some(member.id),
@@ -198,26 +198,29 @@ impl SlotTable {
             epoch: table.epoch,
             slots,
             by_number: table.slots.clone(),
-            annex: table.annex.clone(),
+            failover_state: table.failover_state.clone(),
             nodes: members.iter().map(node).collect(),
             addresses: members.iter().map(|(_, member)| member.address.clone()).collect(),
-            owners,
+            primaries,
         }
     }
 
     /// Returns whether the last takeover of a node's number followed a failure, and was no switchover.
     pub(crate) fn has_failed_over(&self, index: usize) -> bool {
-        let pair = self.annex.as_ref().and_then(|annex| annex.pairs.get(&self.nodes[index].number));
+        let pair = self
+            .failover_state
+            .as_ref()
+            .and_then(|failover_state| failover_state.pairs.get(&self.nodes[index].number));
         pair.and_then(|pair| pair.takeovers.last()).is_some_and(|takeover| !takeover.is_planned)
     }
 
     fn stream(&self, number: u16) -> Option<&Stream> {
-        self.annex.as_ref()?.stream(number)
+        self.failover_state.as_ref()?.stream(number)
     }
 
     /// Returns whether any node has or had a standby.
     pub(crate) fn has_pairs(&self) -> bool {
-        self.annex.as_ref().is_some_and(|annex| !annex.pairs.is_empty())
+        self.failover_state.as_ref().is_some_and(|failover_state| !failover_state.pairs.is_empty())
     }
 
     /// Returns whether the node at a position is being replaced by its standby, or has replaced another but does not
@@ -227,10 +230,10 @@ impl SlotTable {
             return false;
         }
         let Node { number, is_down, .. } = self.nodes[index];
-        let mut own = self.slots.iter().filter(|(_, slot)| slot.owner == Some(number)).peekable();
+        let mut own = self.slots.iter().filter(|(_, slot)| slot.primary == Some(number)).peekable();
         self.stream(number).is_some_and(|it| it.is_switching || it.is_in_sync && is_down)
             || own.peek().is_some()
-                && own.all(|(run, _)| self.owner(run.start) == Owner::Unassigned)
+                && own.all(|(run, _)| self.primary(run.start) == Primary::Unassigned)
     }
 
     /// Returns the position of the node with this number, which a standby takes over.
@@ -245,14 +248,14 @@ impl SlotTable {
 
     /// Returns the position of the node that serves a slot, or will go on serving it after a takeover.
     pub(crate) fn home(&self, slot: u16) -> Option<usize> {
-        match self.owner(slot) {
-            Owner::Node(index) => Some(index),
-            _ if self.has_pairs() => self.position(self.by_number.get(slot).owner?),
+        match self.primary(slot) {
+            Primary::Node(index) => Some(index),
+            _ if self.has_pairs() => self.position(self.by_number.get(slot).primary?),
             _ => None,
         }
     }
 
-    /// Compares the owners with those of an `older` table. A takeover counts as a move.
+    /// Compares the primaries with those of an `older` table. A takeover counts as a move.
     pub(crate) fn moves_since<'a>(&'a self, older: &'a SlotTable) -> Moves<'a> {
         Moves { now: &self.slots, then: &older.slots, epoch: older.epoch }
     }
@@ -262,7 +265,7 @@ impl SlotTable {
         Moves { now: &self.by_number, then: &older.by_number, epoch: older.epoch }
     }
 
-    /// Returns whether a slot has left the owner that it had in an `older` table, even if it is back.
+    /// Returns whether a slot has left the primary that it had in an `older` table, even if it is back.
     pub(crate) fn has_moved(&self, slot: u16, older: &SlotTable) -> bool {
         self.moves_since(older).has_moved(slot)
     }
@@ -282,12 +285,12 @@ impl SlotTable {
         &self.nodes[index]
     }
 
-    /// Returns the owner of a slot.
-    pub(crate) fn owner(&self, slot: u16) -> Owner {
-        match self.owners[usize::from(slot)] {
-            UNASSIGNED => Owner::Unassigned,
-            NOBODY => Owner::Nobody,
-            index => Owner::Node(index.into()),
+    /// Returns the primary of a slot.
+    pub(crate) fn primary(&self, slot: u16) -> Primary {
+        match self.primaries[usize::from(slot)] {
+            UNASSIGNED => Primary::Unassigned,
+            NOBODY => Primary::Nobody,
+            index => Primary::Node(index.into()),
         }
     }
 
@@ -310,11 +313,11 @@ mod tests {
             let table = SlotTable::even(nodes.clone()).unwrap();
             nodes.rotate_left(turn % count);
             let turned = SlotTable::even(nodes).unwrap();
-            prop_assert_eq!(&table.owners, &turned.owners);
+            prop_assert_eq!(&table.primaries, &turned.primaries);
             prop_assert_eq!(table.nodes(), turned.nodes());
             prop_assert_eq!(table.fingerprint(), turned.fingerprint());
             let mut shares = vec![0usize; count];
-            table.owners.iter().for_each(|&owner| shares[owner as usize] += 1);
+            table.primaries.iter().for_each(|&primary| shares[primary as usize] += 1);
             let (least, most) = (shares.iter().min().unwrap(), shares.iter().max().unwrap());
             prop_assert!(most - least <= 1);
         }

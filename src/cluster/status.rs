@@ -34,11 +34,11 @@ pub(crate) enum MemberState {
     NoLease,
     /// Its connection is closed, or it sends no heartbeats.
     Down,
-    /// The authority has restarted, and has not heard the member since.
+    /// The leader has restarted, and has not heard the member since.
     NotHeard,
 }
 
-/// A member as seen by the authority.
+/// A member as seen by the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct MemberStatus {
     /// Its identifier.
@@ -47,8 +47,9 @@ pub(crate) struct MemberStatus {
     pub(crate) role: Role,
     /// Where it listens for RESP.
     pub(crate) address: String,
-    /// Whether it is the authority.
-    pub(crate) is_authority: bool,
+    /// Whether it is the leader.
+    #[serde(rename = "is_authority")]
+    pub(crate) is_leader: bool,
     /// Its state.
     pub(crate) state: MemberState,
     /// The epoch of the table that it uses.
@@ -57,7 +58,7 @@ pub(crate) struct MemberStatus {
     pub(crate) capacity: u64,
     /// The number of slots that it owns.
     pub(crate) slots: u16,
-    /// Milliseconds since its last heartbeat. `None` if there was none since the authority started.
+    /// Milliseconds since its last heartbeat. `None` if there was none since the leader started.
     pub(crate) heard_ms: Option<u64>,
     /// Milliseconds until its lease has certainly expired; 0 if it has none.
     pub(crate) lease_ms: u64,
@@ -77,7 +78,7 @@ pub(crate) struct MemberStatus {
     /// The number of slots that a node will own after all moves. `None` for coordinators.
     #[serde(default)]
     pub(crate) share: Option<u16>,
-    /// Why a node cannot join: the last error when the authority tried to connect to its port for clients.
+    /// Why a node cannot join: the last error when the leader tried to connect to its port for clients.
     #[serde(default)]
     pub(crate) closed_port: Option<String>,
     /// Whether it is a coordinator without a data directory that it can use.
@@ -86,7 +87,7 @@ pub(crate) struct MemberStatus {
 }
 
 impl MemberStatus {
-    /// Explains why it gets no slots, if the authority cannot connect to it.
+    /// Explains why it gets no slots, if the leader cannot connect to it.
     pub(crate) fn join_problem(&self) -> Option<String> {
         let reason = self.closed_port.as_ref().filter(|_| self.state == MemberState::Joining)?;
         Some(format!(
@@ -102,7 +103,7 @@ impl MemberStatus {
     }
 }
 
-/// The cluster as seen by the authority.
+/// The cluster as seen by the leader.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The age of this status in milliseconds.
@@ -111,20 +112,20 @@ pub(crate) struct Status {
     pub(crate) epoch: Epoch,
     /// All known members, and recently lost nodes.
     pub(crate) members: Vec<MemberStatus>,
-    /// The number of slots that were taken from their owners, which have not given them up yet.
+    /// The number of slots that were taken from their primaries, which have not given them up yet.
     pub(crate) releasing: u16,
-    /// The number of slots without an owner.
+    /// The number of slots without a primary.
     pub(crate) unowned: u16,
-    /// The number of slots that still have to be taken from their owners for all members to have their share.
+    /// The number of slots that still have to be taken from their primaries for all members to have their share.
     #[serde(default)]
     pub(crate) planned: u16,
-    /// The number of nodes that are about to join. Those to which the authority cannot connect do not count.
+    /// The number of nodes that are about to join. Those to which the leader cannot connect do not count.
     pub(crate) joining: u16,
-    /// Milliseconds until the authority grants leases: after a start, it waits for older ones to expire.
+    /// Milliseconds until the leader grants leases: after a start, it waits for older ones to expire.
     pub(crate) starts_in_ms: u64,
-    /// Why the authority has stopped deciding, if it has.
+    /// Why the leader has stopped deciding, if it has.
     pub(crate) refused: Option<String>,
-    /// Why the authority cannot write the slot table, if it cannot: until it can, nothing moves. With voters, why the
+    /// Why the leader cannot write the slot table, if it cannot: until it can, nothing moves. With voters, why the
     /// coordinator that shows this status cannot use its log: the others still decide.
     #[serde(default)]
     pub(crate) unwritable: Option<String>,
@@ -208,7 +209,7 @@ pub(crate) struct View {
     pub(crate) table: Table,
     /// Its members that are unavailable, as far as this member knows.
     pub(crate) down: Vec<NodeId>,
-    /// The last status from the authority, updated by this member. `None` on nodes.
+    /// The last status from the leader, updated by this member. `None` on nodes.
     pub(crate) status: Option<Status>,
     /// The time of this view, by [`now_ms`](super::now_ms).
     pub(crate) at_ms: u64,
@@ -245,7 +246,7 @@ pub(crate) struct Overview {
     pub(crate) id: NodeId,
     /// Whether it is a coordinator.
     pub(crate) is_coordinator: bool,
-    /// Whether it serves, and when it last heard the authority.
+    /// Whether it serves, and when it last heard the leader.
     pub(crate) service: ClusterReport,
     /// The id of the cluster, if it has one.
     #[serde(default)]
@@ -258,7 +259,7 @@ pub(crate) struct Overview {
     pub(crate) down: Vec<NodeId>,
     /// Whether this node holds a lease. `None` on coordinators.
     pub(crate) has_lease: Option<bool>,
-    /// The last status from the authority. `None` on nodes.
+    /// The last status from the leader. `None` on nodes.
     pub(crate) status: Option<Status>,
     /// The versions of the member protocol that this server supports.
     #[serde(default)]
@@ -338,9 +339,10 @@ pub(crate) struct Machine {
     /// Empty if it has none.
     pub(crate) zone: String,
     pub(crate) coordinators: u16,
-    pub(crate) owners: u16,
+    #[serde(rename = "owners")]
+    pub(crate) primaries: u16,
     pub(crate) standbys: u16,
     pub(crate) slots: u16,
-    /// The addresses of its nodes, the owners first.
+    /// The addresses of its nodes, the primaries first.
     pub(crate) nodes: Vec<String>,
 }

@@ -1,6 +1,6 @@
 //! The stop of a whole cluster: its messages, and what a server and its membership share of it.
 //!
-//! The authority leads it (`authority/stop.rs`). It repeats its [`Progress`] to all members, and each answers with a
+//! The leader directs it (`leader/stop.rs`). It repeats its [`Progress`] to all members, and each answers with a
 //! [`Readiness`]. None of this is stored: nodes that hear no more of a stop go on, as if they had restarted.
 
 use super::table::Epoch;

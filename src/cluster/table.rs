@@ -1,15 +1,15 @@
 //! The slot table of a cluster: which member owns each slot, and since which epoch.
 //!
 //! Each change of the table gets a new epoch, and each slot has the epoch of its last change. So the changes since an
-//! epoch are the slots with a later one ([`Table::update_since`]), and an owner that finds an unknown epoch has lost
+//! epoch are the slots with a later one ([`Table::update_since`]), and a primary that finds an unknown epoch has lost
 //! the slot in between, even if it did not notice.
 
-pub(super) mod annex;
+pub(super) mod failover_state;
 pub(super) mod member;
 pub(super) mod placement;
 pub(super) mod runs;
 
-use annex::Annex;
+use failover_state::FailoverState;
 pub(crate) use member::{Epoch, Member, NodeId};
 use runs::SlotRuns;
 use serde::{Deserialize, Serialize};
@@ -70,16 +70,17 @@ pub(crate) struct Loss {
 /// The state of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Slot {
-    /// The number of the member that may serve it. `None` if it is between two owners, or if there is no member.
-    pub(crate) owner: Option<u16>,
+    /// The number of the member that may serve it. `None` if it is between two primaries, or if there is no member.
+    #[serde(rename = "owner")]
+    pub(crate) primary: Option<u16>,
     /// The epoch in which it entered this state.
     pub(crate) since: Epoch,
     /// The `since` of the previous state. An unbroken chain shows that no other member has owned the slot meanwhile.
-    /// Then its next owner may keep the keys that the last one has copied to it. 0 if unknown, as in tables of earlier
+    /// Then its next primary may keep the keys that the last one has copied to it. 0 if unknown, as in tables of earlier
     /// releases.
     #[serde(default)]
     pub(crate) after: Epoch,
-    /// While the slot has no owner: its next owner, which has copies of its keys.
+    /// While the slot has no primary: its next primary, which has copies of its keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) next: Option<u16>,
 }
@@ -101,19 +102,19 @@ pub(crate) struct Table {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) losses: Vec<Loss>,
     #[serde(rename = "standbys", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) annex: Option<Box<Annex>>,
+    pub(crate) failover_state: Option<Box<FailoverState>>,
 }
 
 impl Default for Table {
     fn default() -> Self {
-        let slots = SlotRuns::new(Slot { owner: None, since: 0, after: 0, next: None });
+        let slots = SlotRuns::new(Slot { primary: None, since: 0, after: 0, next: None });
         Table {
             cluster: None,
             epoch: 0,
             members: BTreeMap::new(),
             slots,
             losses: Vec::new(),
-            annex: None,
+            failover_state: None,
         }
     }
 }
@@ -130,7 +131,7 @@ pub(crate) struct Update {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     losses: Vec<Loss>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    standbys: Option<Box<Annex>>,
+    standbys: Option<Box<FailoverState>>,
 }
 
 impl Update {
@@ -158,13 +159,13 @@ impl Table {
     }
 
     /// Returns the member that may serve a slot.
-    pub(crate) fn owner(&self, slot: u16) -> Option<&Member> {
-        self.members.get(&self.slots.get(slot).owner?)
+    pub(crate) fn primary(&self, slot: u16) -> Option<&Member> {
+        self.members.get(&self.slots.get(slot).primary?)
     }
 
     /// Returns the slots of a member.
     pub(crate) fn owned_by(&self, number: u16) -> impl Iterator<Item = (Range<u16>, Slot)> + '_ {
-        self.slots.iter().filter(move |(_, slot)| slot.owner == Some(number))
+        self.slots.iter().filter(move |(_, slot)| slot.primary == Some(number))
     }
 
     /// Returns whether a member owns slots.
@@ -173,7 +174,7 @@ impl Table {
     }
 
     /// Returns the members that own slots.
-    pub(crate) fn owners(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn primaries(&self) -> impl Iterator<Item = &Member> {
         let shares = self.shares().into_iter().filter(|&(_, share)| share > 0);
         shares.filter_map(|(number, _)| self.members.get(&number))
     }
@@ -183,27 +184,27 @@ impl Table {
         let mut shares: BTreeMap<u16, u16> =
             self.members.keys().map(|&number| (number, 0)).collect();
         for (run, slot) in self.slots.iter() {
-            if let Some(share) = slot.owner.and_then(|owner| shares.get_mut(&owner)) {
+            if let Some(share) = slot.primary.and_then(|primary| shares.get_mut(&primary)) {
                 *share += run.len() as u16;
             }
         }
         shares
     }
 
-    /// Changes the owner of slots, in this table's epoch.
-    pub(crate) fn set_owner(&mut self, slots: Range<u16>, owner: Option<u16>) {
-        self.change(slots, owner, None);
+    /// Changes the primary of slots, in this table's epoch.
+    pub(crate) fn set_primary(&mut self, slots: Range<u16>, primary: Option<u16>) {
+        self.change(slots, primary, None);
     }
 
-    /// Takes slots from their owner, in this table's epoch. `next` is their next owner.
+    /// Takes slots from their primary, in this table's epoch. `next` is their next primary.
     pub(crate) fn take(&mut self, slots: Range<u16>, next: Option<u16>) {
         self.change(slots, None, next);
     }
 
-    fn change(&mut self, slots: Range<u16>, owner: Option<u16>, next: Option<u16>) {
+    fn change(&mut self, slots: Range<u16>, primary: Option<u16>, next: Option<u16>) {
         let before: Vec<(Range<u16>, Slot)> = self.slots.within(slots).collect();
         for (run, last) in before {
-            self.slots.set(run, Slot { owner, since: self.epoch, after: last.since, next });
+            self.slots.set(run, Slot { primary, since: self.epoch, after: last.since, next });
         }
     }
 
@@ -220,13 +221,21 @@ impl Table {
         let slots = self.slots.iter().filter(|(_, slot)| slot.since > base).collect();
         let Table { cluster, epoch, .. } = *self;
         let (members, losses) = (self.members.clone(), self.losses.clone());
-        Update { cluster, base, epoch, members, slots, losses, standbys: self.annex.clone() }
+        Update {
+            cluster,
+            base,
+            epoch,
+            members,
+            slots,
+            losses,
+            standbys: self.failover_state.clone(),
+        }
     }
 
     /// Returns the table that results from applying an update to this one.
     ///
     /// # Errors
-    /// The update is for a later table than this one, or contains slots or owners that do not exist.
+    /// The update is for a later table than this one, or contains slots or primaries that do not exist.
     pub(crate) fn updated(&self, update: &Update) -> Result<Table, &'static str> {
         let mut table = if update.base == 0 { Table::default() } else { self.clone() };
         if update.base > table.epoch {
@@ -235,18 +244,18 @@ impl Table {
         // An earlier release leaves the cluster out.
         (table.cluster, table.epoch) = (update.cluster.or(self.cluster), update.epoch);
         (table.members, table.losses) = (update.members.clone(), update.losses.clone());
-        table.annex.clone_from(&update.standbys);
+        table.failover_state.clone_from(&update.standbys);
         for (run, slot) in &update.slots {
             if run.end > super::SLOTS as u16 {
                 return Err("the update names slots that do not exist");
             }
             table.slots.set(run.clone(), *slot);
         }
-        let mut owners = table.slots.iter().filter_map(|(_, slot)| slot.owner);
-        if owners.any(|owner| !table.members.contains_key(&owner)) {
+        let mut primaries = table.slots.iter().filter_map(|(_, slot)| slot.primary);
+        if primaries.any(|primary| !table.members.contains_key(&primary)) {
             return Err("the update names a primary that is not a member");
         }
-        drop(owners);
+        drop(primaries);
         Ok(table)
     }
 }
@@ -310,8 +319,11 @@ mod tests {
     fn a_new_member_owns_nothing() {
         let mut table = Table::default();
         assert_eq!([0, 1, 2].map(|number| table.admit(member(number))), [0, 1, 2]);
-        table.set_owner(0..9, Some(1));
-        assert_eq!(table.owners().map(|owner| owner.id).collect::<Vec<_>>(), [NodeId([1; 20])]);
+        table.set_primary(0..9, Some(1));
+        assert_eq!(
+            table.primaries().map(|primary| primary.id).collect::<Vec<_>>(),
+            [NodeId([1; 20])]
+        );
         assert_eq!(table.shares(), [(0, 0), (1, 9), (2, 0)].into());
     }
 
@@ -323,14 +335,14 @@ mod tests {
             on in 0usize..20,
         ) {
             let mut tables = vec![Table::default()];
-            for (first, length, owner) in steps {
+            for (first, length, primary) in steps {
                 let mut table = tables.last().unwrap().clone();
                 table.cluster = Some(ClusterId(7));
                 table.epoch += 3;
                 if table.members.is_empty() {
                     (0..4).for_each(|n| { table.admit(member(n)); });
                 }
-                table.set_owner(first..(first + length).min(16384), owner);
+                table.set_primary(first..(first + length).min(16384), primary);
                 tables.push(table);
             }
             let last = tables.last().unwrap();

@@ -23,7 +23,7 @@ fn check_enabled(cx: &Context<'_, '_>) -> Result<(), Error> {
     if may_ask { Ok(()) } else { Err(DISABLED) }
 }
 
-/// Returns the error for a request whose slot is between two owners.
+/// Returns the error for a request whose slot is between two primaries.
 pub(crate) fn slot_is_moving(slot: u16) -> Error {
     Error::from(format!("TRYAGAIN Slot {slot} is between two nodes; nothing was executed"))
 }

@@ -21,12 +21,12 @@ pub(crate) struct Copies {
     pub(crate) standby: bool,
 }
 
-/// Returns whether a node is to keep a log. A coordinator of a cluster tells whether any owner does.
+/// Returns whether a node is to keep a log. A coordinator of a cluster tells whether any primary does.
 pub(crate) fn is_logging(server: &Server) -> bool {
     match server.cluster_handle().filter(|_| server.store.is_none()) {
         Some(cluster) => {
             let table = &cluster.view().table;
-            table.owners().any(|owner| table.tenure_of(owner.id).is_some_and(|it| it.logs))
+            table.primaries().any(|primary| table.tenure_of(primary.id).is_some_and(|it| it.logs))
         }
         None => server.config.number_of(Setting::Appendonly) != 0,
     }
@@ -95,14 +95,14 @@ pub(super) fn wait(
 ) -> Result<(), Error> {
     let request = ReplicaWait::parse(cx.server, args)?;
     // The writes of a transaction or script reach the log only at its end.
-    let is_alone = !cx.session.in_exec && !cx.server.scripts.running.is_on();
-    let log = is_alone && cx.server.node().is_some_and(|node| node.log.is_synced());
+    let runs_by_itself = !cx.session.in_exec && !cx.server.scripts.running.is_on();
+    let log = runs_by_itself && cx.server.node().is_some_and(|node| node.log.is_synced());
     request.answer(Copies { log, standby: false }, reply);
     Ok(())
 }
 
 /// `LARDER PROTECTED epoch [SYNC | LOG | STANDBY-LOG]`: counts the slots that this node serves with a standby in sync, with a
-/// log, or with a standby that keeps one. Those that it got after that table are left out, since their former owner may have
+/// log, or with a standby that keeps one. Those that it got after that table are left out, since their former primary may have
 /// counted them. With SYNC, the reply waits until both logs are synced.
 pub(super) fn protected(
     cx: &mut Context<'_, '_>,

@@ -1,6 +1,6 @@
 //! SENTINEL's discovery commands and events, by which clients find a coordinator that serves.
 //!
-//! Any coordinator could be the master, but clients compare what Sentinels say. So all name the one that the authority has
+//! Any coordinator could be the master, but clients compare what Sentinels say. So all name the one that the leader has
 //! chosen (`cluster/status/machines.rs`). One that is alone, or has a fixed list, names itself. One that does not serve names
 //! none, and the client asks the next one. The other coordinators count as the master's replicas.
 
@@ -118,7 +118,7 @@ impl Discovery {
             let status = view.status.iter().map(|status| status.aged(age_ms, cluster.id));
             let all = status.flat_map(|status| register.coordinators(&status));
             others = all.filter(|(it, _)| it.id != cluster.id).collect::<Vec<_>>();
-            if report.as_ref().is_some_and(|report| report.authority_heard) {
+            if report.as_ref().is_some_and(|report| report.leader_heard) {
                 let members = view.status.iter().flat_map(|status| &status.members);
                 let is_gone = |state| !matches!(state, MemberState::Up | MemberState::NotHeard);
                 gone = members.filter(|it| is_gone(it.state)).map(|it| it.id).collect();
@@ -126,9 +126,10 @@ impl Discovery {
             is_starting = view.status.is_none() || register.masters.of("").is_none();
             withdrawn = register.withdrawn.clone();
             // It may be behind NAT, which only members cannot be.
-            let is_alone =
+            let is_only_coordinator =
                 others.is_empty() && register.masters.of("").is_some_and(|it| it.id == cluster.id);
-            masters = if is_alone { Masters::default() } else { register.masters.clone() };
+            masters =
+                if is_only_coordinator { Masters::default() } else { register.masters.clone() };
         }
         let serves = report.is_none_or(|it| it.serving) && !server.withholds_keys();
         let problem = match server.phase() {

@@ -2,7 +2,7 @@
 //!
 //! Such a scan visits the slots in the order of their numbers, each at the node that owns it then. So it returns every
 //! key, even if slots move meanwhile. A node continues up to the first slot that it does not serve, and the coordinator
-//! sends the next call to the owner of this slot (`coordinator/plan/walk.rs`).
+//! sends the next call to the primary of this slot (`coordinator/plan/walk.rs`).
 
 use super::cluster::slot_is_moving;
 use super::row::Context;

@@ -2,11 +2,11 @@
 
 mod closing;
 pub(super) mod control;
+pub(super) mod dedicated_pool;
 pub(super) mod dial;
 pub(super) mod handshake;
 pub(super) mod joining;
 mod lag;
-pub(super) mod lane_pool;
 pub(super) mod libraries;
 pub(super) mod login;
 pub(super) mod settings;

@@ -54,7 +54,7 @@ const RAISED_MAX: u16 = 1024;
 
 /// What a request waits for while its connection retries it. A coordinator keeps nothing else in [`Call::pending`].
 enum Retry {
-    /// An owner for one of its slots, since its first attempt.
+    /// A primary for one of its slots, since its first attempt.
     Slots { since: Timestamp },
     /// Scripts that this coordinator does not know.
     Scripts(Vec<Rc<Lookup>>),
@@ -62,8 +62,8 @@ enum Retry {
     Invalidations(Rc<Cell<bool>>),
     /// The replies of the other coordinators.
     Peers(peers::Task<Vec<peers::Answer>>),
-    /// The decision of the authority.
-    Authority(peers::Task<leaving::Answer>),
+    /// The decision of the leader.
+    Leader(peers::Task<leaving::Answer>),
     /// EXEC: nodes that are executing parts of it. The size of its queue includes `counted` bytes for them.
     Stages { since: Timestamp, stages: unlocked::stages::Stages, counted: usize },
     /// EXEC: its transaction across nodes.
@@ -105,8 +105,8 @@ impl Coordinator {
         found.row.route == Route::OneSlot && found.row.keys.is_one()
     }
 
-    /// Returns whether a request for a slot would have to wait for its next owner.
-    pub(crate) fn awaits_owner(&self, slot: u16) -> bool {
+    /// Returns whether a request for a slot would have to wait for its next primary.
+    pub(crate) fn awaits_primary(&self, slot: u16) -> bool {
         matches!(self.router.node_of(&self.router.routes(), slot), Err(Stop::Wait))
     }
 
@@ -295,17 +295,17 @@ impl Coordinator {
         }
     }
 
-    /// Makes the connection retry a request when the table changes, because one of its slots has no owner now.
+    /// Makes the connection retry a request when the table changes, because one of its slots has no primary now.
     fn try_later(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
         if self.router.is_overdue(since, Timestamp::now()) {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
-        self.park(call, since)
+        self.await_table(call, since)
     }
 
     /// Makes the connection retry a request when the table changes, or when it is overdue.
-    fn park(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
-        self.router.park(call.session.client.clone(), since);
+    fn await_table(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
+        self.router.await_table(call.session.client.clone(), since);
         Retry::Slots { since }.keep(call);
         Outcome::Wait
     }
@@ -403,7 +403,7 @@ impl Coordinator {
             Route::Unsubscribe => self.update_subscriptions(call, found, args),
             Route::Coordinators(merge) => self.ask_peers(call, found, args, merge),
             Route::AllNodes(Merge::AnyOk) => self.kill_script(call, found, args),
-            Route::Authority => self.ask_authority(call, found, args),
+            Route::Leader => self.ask_leader(call, found, args),
             Route::Local if found.runner == Runner::Export => {
                 let nodes = Nodes::new(self.router.server().clone(), self.router.settings.clone());
                 call.export(args, Some(Box::new(nodes)))

@@ -197,8 +197,8 @@ pub(super) fn split(
     for (ordinal, at) in keys.positions(args).enumerate() {
         by_node[node_of(slot_of(args.at(at)))?].push(ordinal as u32);
     }
-    let mut owners = by_node.iter().enumerate().filter(|(_, keys)| !keys.is_empty());
-    if let (Some((node, _)), None) = (owners.next(), owners.next()) {
+    let mut primaries = by_node.iter().enumerate().filter(|(_, keys)| !keys.is_empty());
+    if let (Some((node, _)), None) = (primaries.next(), primaries.next()) {
         return Ok(Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole));
     }
     let total: usize = by_node.iter().map(Vec::len).sum();
@@ -227,10 +227,10 @@ pub(super) fn split(
     Ok(Planned::Parts(parts.collect(), Join::Merge { merge, keys: total }))
 }
 
-/// Sends a request to every node. `is_alone` says that this is a `larder server` with only one.
+/// Sends a request to every node. `has_one_node` says that this is a `larder server` with only one.
 pub(super) fn all_nodes(
     table: &SlotTable,
-    is_alone: bool,
+    has_one_node: bool,
     db: u8,
     args: Args<'_>,
     merge: Merge,
@@ -251,7 +251,7 @@ pub(super) fn all_nodes(
         Merge::Slowlog => {
             let named = |node: usize| (table.nodes()[node].clone(), table.node(node).number);
             let nodes = (0..nodes).map(named).collect();
-            Join::Slowlog { count: slowlog_wanted(args)?, nodes, is_alone }
+            Join::Slowlog { count: slowlog_wanted(args)?, nodes, has_one_node }
         }
         Merge::Texts => Join::Texts { nodes: table.nodes().to_vec() },
         merge => Join::Merge { merge, keys: 0 },
@@ -412,7 +412,7 @@ pub(super) fn local_and_nodes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Member, NodeId, Owner, Route, Table};
+    use crate::cluster::{Member, NodeId, Primary, Route, Table};
     use crate::command::lookup;
 
     fn table() -> SlotTable {
@@ -420,8 +420,8 @@ mod tests {
     }
 
     fn node_of(slot: u16) -> Result<usize, Stop> {
-        match table().owner(slot) {
-            Owner::Node(index) => Ok(index),
+        match table().primary(slot) {
+            Primary::Node(index) => Ok(index),
             _ => Err(Stop::Wait),
         }
     }

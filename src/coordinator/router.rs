@@ -2,8 +2,8 @@
 //! moving or being taken over, and routes these again when the table changes.
 
 mod colocation;
+pub(super) mod dedicated;
 mod inquiry;
-pub(super) mod lane;
 pub(super) mod placement;
 mod planner;
 pub(super) mod publishing;
@@ -28,7 +28,7 @@ use super::link::waiters::Pool;
 use super::plan::gather::{Answer, Caller, Gather, Sink};
 use super::plan::merge::Join;
 use super::plan::{Part, Planned, Stop};
-use crate::cluster::{Owner, SlotTable};
+use crate::cluster::{Primary, SlotTable};
 use crate::command::{Found, Runs, queued, script_named};
 use crate::config::Setting;
 use crate::resp::raw::encode_error;
@@ -181,7 +181,7 @@ impl Router {
         self.tracker.as_ref()
     }
 
-    /// Notifies the owner of these links that any key may have changed, even if it has been notified before.
+    /// Notifies the primary of these links that any key may have changed, even if it has been notified before.
     pub(super) fn forget_all(&self) {
         if let Some(tracker) = &self.tracker {
             tracker.note_request();
@@ -290,7 +290,7 @@ impl Router {
         self.changed.notified().await;
     }
 
-    /// Returns what notifies clients about keys in this slot, if the slot has an owner.
+    /// Returns what notifies clients about keys in this slot, if the slot has a primary.
     pub(super) fn blocked_link(&self, slot: u16) -> Option<Rc<BlockedLink>> {
         let node = self.node_of(&self.routes(), slot).ok()?;
         // A client with links of its own shares this connection all the same. Both routers have the same table.
@@ -308,11 +308,11 @@ impl Router {
         if self.waiting.holds(slot) || routes.is_about_to_move(slot) {
             return Err(Stop::Wait);
         }
-        match routes.table().owner(slot) {
-            Owner::Node(position) if routes.awaits_takeover(position) => Err(Stop::Wait),
-            Owner::Node(position) => Ok(position),
-            Owner::Unassigned => Err(Stop::Wait),
-            Owner::Nobody => Err(Stop::Fail(Error::CLUSTER_DOWN)),
+        match routes.table().primary(slot) {
+            Primary::Node(position) if routes.awaits_takeover(position) => Err(Stop::Wait),
+            Primary::Node(position) => Ok(position),
+            Primary::Unassigned => Err(Stop::Wait),
+            Primary::Nobody => Err(Stop::Fail(Error::CLUSTER_DOWN)),
         }
     }
 
@@ -322,8 +322,8 @@ impl Router {
     }
 
     /// Wakes a connection to retry when the table changes; it has been waiting since `since`.
-    pub(super) fn park(&self, client: Arc<Client>, since: Timestamp) {
-        self.waiting.park(client, since);
+    pub(super) fn await_table(&self, client: Arc<Client>, since: Timestamp) {
+        self.waiting.add_client(client, since);
     }
 
     /// Returns whether a request has waited too long for a slot.
@@ -447,6 +447,6 @@ impl Router {
                 Err(Stop::Fail(error)) => caller.answer(&encode_error(&error), now),
             }
         }
-        self.waiting.wake_parked();
+        self.waiting.wake_clients();
     }
 }

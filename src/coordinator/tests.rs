@@ -2,9 +2,9 @@
 //! from the test instead of the membership.
 
 mod bench;
+mod dedicated_links;
 mod fake;
 mod joining;
-mod lanes;
 mod links;
 mod moving;
 mod scripts;

@@ -10,7 +10,7 @@ use std::fmt::{Result, Write};
 const NO_BACKLOG: &str = "master_replid2:0000000000000000000000000000000000000000\r\nsecond_repl_offset:-1\r\n\
     repl_backlog_active:0\r\nrepl_backlog_size:0\r\nrepl_backlog_first_byte_offset:0\r\nrepl_backlog_histlen:0\r\n";
 
-/// Returns whether a server is a standby, with or without an owner.
+/// Returns whether a server is a standby, with or without a primary.
 pub(crate) fn is_standby(server: &Server) -> bool {
     server.member().is_some_and(|cluster| {
         let has_flag = server.config.number_of(Setting::Standby) != 0;
@@ -20,7 +20,7 @@ pub(crate) fn is_standby(server: &Server) -> bool {
 
 pub(crate) struct Pairing {
     pub(crate) is_standby: bool,
-    /// Its owner, or its standby.
+    /// Its primary, or its standby.
     pub(crate) partner: Option<Member>,
     /// The table says so, and the stream works.
     pub(crate) is_in_sync: bool,

@@ -1,4 +1,4 @@
-//! The stream from an owner to its standby. A frame is a byte for its kind, its length in 8 bytes, and its content.
+//! The stream from a primary to its standby. A frame is a byte for its kind, its length in 8 bytes, and its content.
 //! Numbers are little-endian. The standby replies with single bytes.
 
 use super::record::Damaged;
@@ -7,14 +7,14 @@ use super::record::Damaged;
 pub(crate) const RECORDS: u8 = b'R';
 /// State beside the keys: a byte for its kind, and its content.
 pub(crate) const NOTE: u8 = b'N';
-/// Ends a round, with the owner's time in 8 bytes. Keys may still be missing.
+/// Ends a round, with the primary's time in 8 bytes. Keys may still be missing.
 pub(crate) const PARTIAL: u8 = b'P';
-/// The same, but the standby now has all that the owner had at a moment between two requests.
+/// The same, but the standby now has all that the primary had at a moment between two requests.
 pub(crate) const COMPLETE: u8 = b'C';
 
-/// The reply of a former owner to LARDER STREAM, if it need not be filled.
+/// The reply of a former primary to LARDER STREAM, if it need not be filled.
 pub(crate) const KEPT: &[u8] = b"+OK KEPT\r\n";
-/// How the reply begins if the standby can go on from the owner's backlog. The number of its rounds follows.
+/// How the reply begins if the standby can go on from the primary's backlog. The number of its rounds follows.
 pub(crate) const FROM: &str = "+OK FROM ";
 /// The standby has applied a round.
 pub(crate) const APPLIED: u8 = b'+';

@@ -1,11 +1,11 @@
 //! The driver of a coordinator: publishes what [`Follower`] knows to the workers. If the coordinator decides on the
-//! slot table, `coordinator/authority.rs` does that part. `coordinator/voting.rs` deals with the other voters,
+//! slot table, `coordinator/leader.rs` does that part. `coordinator/voting.rs` deals with the other voters,
 //! `coordinator/promotion.rs` passes the leadership to one, and `coordinator/stopping.rs` leaves them in order.
 
-mod authority;
 mod cluster_stop;
 mod editing;
 mod founding;
+mod leader;
 mod promotion;
 mod register;
 mod sightings;
@@ -19,7 +19,7 @@ use super::metadata::replica::Replica;
 use super::metadata::roll::Roll;
 use super::narration::LossLog;
 use super::network::connections::{Channel, Connections, Event};
-use super::raft::{Group, Leader};
+use super::raft::{Group, Leadership};
 use super::service::{publish_service, publish_versions};
 use super::settings::{Kind, Settings};
 use super::tasks::{JoinHandle, sleep, timeout};
@@ -30,9 +30,9 @@ use crate::cluster::{
     Order, PendingOrders, Ports, Role, Route, Situation, SlotTable, Status, Table, View, now_ms,
 };
 use crate::server::Server;
-use authority::{AuthorityState, written};
 use cluster_stop::ClusterStop;
 use founding::Founding;
+use leader::{LeaderState, written};
 use promotion::Promotion;
 use sightings::Sightings;
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(300);
 pub(super) struct Driver<N> {
     network: N,
     follower: Follower,
-    decides: Option<AuthorityState>,
+    decides: Option<LeaderState>,
     losses: LossLog,
     replica: Replica,
     /// The replica has metadata that no heartbeat has confirmed.
@@ -64,7 +64,7 @@ pub(super) struct Driver<N> {
     /// The members whose heartbeats it receives. A new leader needs them.
     sightings: Sightings,
     /// The leadership of this coordinator, as last noticed.
-    led: Option<Leader>,
+    led: Option<Leadership>,
     pending_orders: PendingOrders,
     promotion: Option<Promotion>,
     /// When a promotion that has failed may be repeated.
@@ -86,9 +86,9 @@ pub(super) struct Driver<N> {
     enrolment: Enrolment,
     founding: Founding,
     monitor: Monitor,
-    /// The last status from the authority, and when it arrived.
+    /// The last status from the leader, and when it arrived.
     status: Option<(Status, u64)>,
-    /// Set while the authority belongs to another group than the log in the data directory: since when, and whether
+    /// Set while the leader belongs to another group than the log in the data directory: since when, and whether
     /// that was logged.
     others_decide: Option<(u64, bool)>,
     /// When the leader of its group last said that this coordinator is not one of the voters.
@@ -109,9 +109,9 @@ impl<N: Connections> Driver<N> {
         replica: Replica,
     ) -> Self {
         let now = now_ms();
-        let decides = matches!(settings.kind, Kind::Authority);
-        let decides = decides
-            .then(|| AuthorityState::alone(&settings, table, &server.metadata.current(), now));
+        let decides = matches!(settings.kind, Kind::OnlyVoter);
+        let decides =
+            decides.then(|| LeaderState::alone(&settings, table, &server.metadata.current(), now));
         let (duplicate, data) =
             (Duplicate::new(settings.data.as_ref()), settings.data.map(Arc::new));
         Driver {
@@ -156,7 +156,7 @@ impl<N: Connections> Driver<N> {
         let belonging =
             self.data.as_ref().and_then(|data| data.belonging().ok()).unwrap_or_default();
         if belonging.is_second
-            && self.decides.as_ref().is_some_and(|it| it.authority.cluster() == belonging.cluster)
+            && self.decides.as_ref().is_some_and(|it| it.leader.cluster() == belonging.cluster)
         {
             self.refuse_as_second();
         }
@@ -175,7 +175,7 @@ impl<N: Connections> Driver<N> {
             self.outlast_nodes().await;
         }
         if is_leaving && (self.decides.is_none() || self.is_in_group()) {
-            // Without an answer the authority notices by itself that this coordinator is gone.
+            // Without an answer the leader notices by itself that this coordinator is gone.
             drop(timeout(DEPARTURE_TIMEOUT, self.announce_departure()).await);
         }
         // Complete the current write of the table.
@@ -206,7 +206,7 @@ impl<N: Connections> Driver<N> {
             Some(order) = self.orders.recv() => self.execute_order(order),
             order = self.cluster.stop.next_order() => self.order_stop(order),
             errand = self.cluster.next_errand() => match errand {
-                Errand::Failover(owner) => self.network.ask(owner, Request::Failover),
+                Errand::Failover(primary) => self.network.ask(primary, Request::Failover),
                 Errand::Shrink(machine) => {
                     self.dismiss(&machine);
                     self.network.ask_coordinators(&Request::Shrink(machine));
@@ -257,24 +257,24 @@ impl<N: Connections> Driver<N> {
             // Set again by `act`.
             decides.next_ms = u64::MAX;
             decides.check_ports(now, &self.cluster);
-            decides.narrator.check_coordinators(now, self.cluster.id, decides.authority.peers());
+            decides.narrator.check_coordinators(now, self.cluster.id, decides.leader.peers());
             decides.configure(&self.server);
-            for (id, address) in decides.authority.suspects(now) {
+            for (id, address) in decides.leader.suspects(now) {
                 self.network.probe(id, address);
             }
-            let actions = decides.authority.tick(now);
+            let actions = decides.leader.tick(now);
             decides.check_waits(now);
             self.keep_register(now);
             self.act(actions);
         }
         if let Some(heartbeat) = self.follower.tick(now_ms()) {
             self.send(heartbeat);
-            // An old status from the authority may no longer be valid.
+            // An old status from the leader may no longer be valid.
             self.publish();
         }
     }
 
-    /// Sends a heartbeat to the authority, which may be this process, and to the other voters.
+    /// Sends a heartbeat to the leader, which may be this process, and to the other voters.
     fn send(&mut self, mut heartbeat: Heartbeat) {
         heartbeat.voter = self.group.as_ref().and_then(Group::reported);
         heartbeat.leaving |= self.is_leaving;
@@ -283,7 +283,7 @@ impl<N: Connections> Driver<N> {
             self.network.ask_coordinators(&Request::Heartbeat(heartbeat.clone()));
         }
         if let Some(decides) = &mut self.decides {
-            let actions = decides.authority.heard(now_ms(), heartbeat, Default::default());
+            let actions = decides.leader.heard(now_ms(), heartbeat, Default::default());
             self.act(actions);
         }
     }
@@ -308,7 +308,7 @@ impl<N: Connections> Driver<N> {
             Event::Answered(id, Answer::Unfounded(list)) => self.note_unfounded(now_ms(), id, list),
             Event::Answered(id, Answer::Readiness(readiness)) => {
                 if let Some(decides) = &mut self.decides {
-                    decides.authority.note_readiness(id, readiness);
+                    decides.leader.note_readiness(id, readiness);
                 }
             }
             Event::Asked(id, request, channel) => {
@@ -368,7 +368,7 @@ impl<N: Connections> Driver<N> {
             Event::Rival(id) => self.challenge(id),
             Event::Probed(id, refuses) => {
                 if let Some(decides) = &mut self.decides {
-                    let actions = decides.authority.probed(now_ms(), id, refuses);
+                    let actions = decides.leader.probed(now_ms(), id, refuses);
                     self.act(actions);
                 }
             }
@@ -381,7 +381,7 @@ impl<N: Connections> Driver<N> {
                 }
                 if let Some(decides) = &mut self.decides {
                     decides.channels.remove(&id);
-                    let actions = decides.authority.closed(now_ms(), id);
+                    let actions = decides.leader.closed(now_ms(), id);
                     self.act(actions);
                 }
                 if self.follower.closed(now_ms(), id) {
@@ -398,10 +398,10 @@ impl<N: Connections> Driver<N> {
         }
     }
 
-    /// Ends the wait for a node, if this coordinator is the authority.
+    /// Ends the wait for a node, if this coordinator is the leader.
     fn abandon(&mut self, id: NodeId) {
         if let Some(decides) = &mut self.decides {
-            let actions = decides.authority.abandon(now_ms(), id);
+            let actions = decides.leader.abandon(now_ms(), id);
             self.act(actions);
         }
     }
@@ -418,18 +418,18 @@ impl<N: Connections> Driver<N> {
         let now = now_ms();
         let is_newcomer = is_newcomer(self.follower.incarnation(), heartbeat.incarnation);
         if self.is_namesake(id, &heartbeat.address, is_newcomer) {
-            // A lone authority sends no heartbeats, so only this tells the other one.
+            // A lone leader sends no heartbeats, so only this tells the other one.
             return self.network.answer(channel, Answer::Duplicate(heartbeat.address));
         }
         if !self.note_holding(&heartbeat) {
             return self.network.answer(channel, Answer::Noted);
         }
         let holder = match &mut self.decides {
-            Some(decides) => decides.authority.id_holder(now, &heartbeat),
+            Some(decides) => decides.leader.id_holder(now, &heartbeat),
             None => self.follower.id_holder(now, &heartbeat).map(str::to_owned),
         };
         if let Some(holder) = holder {
-            // Only the authority knows which of them is the member.
+            // Only the leader knows which of them is the member.
             let is_duplicate = self.decides.is_some() && holder != heartbeat.address;
             let answer = if is_duplicate { Answer::Duplicate(holder) } else { Answer::Noted };
             return self.network.answer(channel, answer);
@@ -457,7 +457,7 @@ impl<N: Connections> Driver<N> {
             // Its connection may be closed before the next tick.
             decides.narrator.coordinator_leaves(id, &heartbeat.address);
         }
-        let last = decides.authority.peers().get(&id).map(|peer| &peer.heartbeat);
+        let last = decides.leader.peers().get(&id).map(|peer| &peer.heartbeat);
         // Requests to remove other nodes must take this into account at once.
         let begins_to_leave = heartbeat.leaving && last.is_some_and(|last| !last.leaving);
         let is_new = last.is_none();
@@ -465,8 +465,8 @@ impl<N: Connections> Driver<N> {
             // The member gets no lease yet. But if it received no answer at all, it would consider the connection dead.
             self.network.answer(unanswered, Answer::Noted);
         }
-        decides.authority.set_transfers(id, transfers);
-        let actions = decides.authority.heard(now_ms(), heartbeat, report);
+        decides.leader.set_transfers(id, transfers);
+        let actions = decides.leader.heard(now_ms(), heartbeat, report);
         if is_new {
             // `larder up` is not ready before its nodes have joined.
             decides.check_ports(now, &self.cluster);
@@ -488,7 +488,7 @@ impl<N: Connections> Driver<N> {
         is_namesake
     }
 
-    /// Records what a node has lost in moves. Returns whether that is news. Only the authority adds it to its metric, so
+    /// Records what a node has lost in moves. Returns whether that is news. Only the leader adds it to its metric, so
     /// that the sum of all members is right.
     fn count_lost_keys(&mut self, id: NodeId, lost: LostKeys) -> bool {
         let known = if lost.total() > 0 {
@@ -536,7 +536,7 @@ impl<N: Connections> Driver<N> {
 
     /// Tells the network the cluster of this coordinator: that of its slot table.
     fn belong(&mut self) {
-        let own = self.decides.as_ref().and_then(|decides| decides.authority.cluster());
+        let own = self.decides.as_ref().and_then(|decides| decides.leader.cluster());
         self.network.belong(own.or(self.follower.table().cluster));
     }
 
@@ -549,18 +549,19 @@ impl<N: Connections> Driver<N> {
             let starts_ms =
                 status.as_ref().map_or(0, |(status, at_ms)| at_ms + status.starts_in_ms);
             Situation {
-                owners: table.owners().map(|node| (node.id, follower.is_down(node.id))).collect(),
+                primaries: table
+                    .primaries()
+                    .map(|node| (node.id, follower.is_down(node.id)))
+                    .collect(),
                 has_nodes: !table.members.is_empty() || !cluster.view().down_nodes(now).is_empty(),
-                refuses: decides
-                    .as_ref()
-                    .is_some_and(|decides| decides.authority.refused().is_some()),
+                refuses: decides.as_ref().is_some_and(|decides| decides.leader.refused().is_some()),
                 starts_ms: decides
                     .as_ref()
-                    .map_or(starts_ms, |decides| decides.authority.lease_from_ms()),
+                    .map_or(starts_ms, |decides| decides.leader.lease_from_ms()),
                 unreachable: cluster.unreachable(),
             }
         });
-        self.network.set_missing(self.monitor.service().lacks_authority() || self.misses_voter());
+        self.network.set_missing(self.monitor.service().lacks_leader() || self.misses_voter());
         let failures = self.founding_failure(now).into_iter().chain(self.network.join_failures());
         self.monitor.set_join_failures(failures.collect());
         publish_service(&self.cluster, &self.monitor, change);
@@ -572,7 +573,7 @@ impl<N: Connections> Driver<N> {
     fn check_quorum(&mut self, now: u64) {
         let view = self.cluster.view();
         let lacks_majority = view.status.as_ref().is_some_and(|status| status.rescue().is_some());
-        let lacks_quorum = lacks_majority || self.monitor.service().has_lost_authority(now);
+        let lacks_quorum = lacks_majority || self.monitor.service().has_lost_leader(now);
         self.cluster.lacks_quorum.store(lacks_quorum, Relaxed);
         let is_stranded =
             lacks_quorum && !self.monitor.service().is_serving() && self.server.process.is_server();

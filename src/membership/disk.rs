@@ -1,5 +1,5 @@
 //! The files of a member in `--data-dir`: its identity, the number of its incarnation, its cluster, the members that it was
-//! to join, known coordinators, the cluster's metadata and, on the authority, the slot table.
+//! to join, known coordinators, the cluster's metadata and, on the leader, the slot table.
 
 pub(super) mod format;
 mod repair;

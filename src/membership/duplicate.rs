@@ -12,7 +12,7 @@ use crate::state::Phase;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// For how long the authority has to report another process with the same id. It also does so for a member that has
+/// For how long the leader has to report another process with the same id. It also does so for a member that has
 /// moved to another address, until the lease of the last process has ended.
 const SURE_MS: u64 = 10_000;
 /// Maximum time between two such reports. Each heartbeat gets one.
@@ -47,7 +47,7 @@ pub(super) fn is_taken(own: &str, other: &str, host: &str) -> bool {
     names::known(own, NAME_AGE).iter().any(is_theirs)
 }
 
-/// What the authority has reported about another process with the same id.
+/// What the leader has reported about another process with the same id.
 pub(super) struct Duplicate {
     data: String,
     /// The times of the first and the last report.
@@ -63,7 +63,7 @@ impl Duplicate {
         Duplicate { data, reported_ms: None, namesake: None }
     }
 
-    /// Stops the server if the authority keeps reporting another process with the same id.
+    /// Stops the server if the leader keeps reporting another process with the same id.
     pub(super) fn check(&mut self, now_ms: u64, answer: &Answer, server: &Server) {
         let Answer::Duplicate(address) = answer else { return };
         if self.is_sure(now_ms) && !server.is_stopping() {

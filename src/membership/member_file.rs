@@ -95,7 +95,7 @@ impl MemberFile {
         Ok(MemberFile { node, found, unusable, task: None, keys: Arc::new(keys.into()) })
     }
 
-    /// Returns whether the node must send no heartbeat yet. The authority would take it for a node that has lost its keys,
+    /// Returns whether the node must send no heartbeat yet. The leader would take it for a node that has lost its keys,
     /// and might let its slots start empty. While it is silent, they fail over or wait as if its machine were down.
     pub(super) fn keeps_node_out(&mut self) -> bool {
         if self.unusable.take_if(|it| it.is_needed(&self.node.server) == Some(false)).is_some() {
@@ -127,9 +127,9 @@ impl MemberFile {
                 provenance.source = Source::SyncedLog;
             }
             // Prepared transactions come first, as they keep their keys from expiring.
-            let estate = &node.replication.estate;
+            let file_notes = &node.replication.file_notes;
             apply_notes(node, &note.frames)
-                .and_then(|()| estate.load(provenance, &note.frames, file.summary.unix_ms))
+                .and_then(|()| file_notes.load(provenance, &note.frames, file.summary.unix_ms))
                 .with_context(|| format!("cannot load {}", file.path.display()))?;
             persistence::load_found(node, file)
         });
@@ -141,8 +141,8 @@ impl MemberFile {
         self.begin(Work::Save, move |node| {
             await_flushes(&node.server);
             count_keys(node, &slots, &keys);
-            node.replication.estate.freeze(provenance);
-            persistence::save_estate(node, &runtime)
+            node.replication.file_notes.freeze(provenance);
+            persistence::save_with_notes(node, &runtime)
         });
     }
 

@@ -1,4 +1,4 @@
-//! Spreads the metadata of a cluster by the rules in `cluster/metadata.rs`. The authority's driver is
+//! Spreads the metadata of a cluster by the rules in `cluster/metadata.rs`. The leader's driver is
 //! `coordinator/editing.rs`.
 
 pub(super) mod ballot;

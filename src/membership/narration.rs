@@ -1,11 +1,11 @@
-//! Logs changes of the cluster. The authority logs members that join and leave, and slots that have moved. Every
+//! Logs changes of the cluster. The leader logs members that join and leave, and slots that have moved. Every
 //! coordinator logs nodes that are lost.
 
 use crate::cluster::failover::tenures::Tenure;
 use crate::cluster::{Epoch, Loss, Member, NodeId, Peer, Role, SLOTS, SlotSet, Table};
 use std::collections::BTreeMap;
 
-/// Logs each lost node once, whether this coordinator learns of it as the authority or from the authority.
+/// Logs each lost node once, whether this coordinator learns of it as the leader or from the leader.
 #[derive(Default)]
 pub(super) struct LossLog {
     /// The epoch of the newest table so far; 0 if there was none.
@@ -19,10 +19,12 @@ impl LossLog {
     pub(super) fn note(&mut self, table: &Table) {
         let is_new = |loss: &&Loss| self.epoch > 0 && loss.epoch > self.epoch;
         for Loss { id, address, slots, epoch } in table.losses.iter().filter(is_new) {
-            // A slot without an owner may be on its way from or to that node.
+            // A slot without a primary may be on its way from or to that node.
             let mut affected = SlotSet::default();
-            let runs =
-                table.slots.iter().filter(|(_, slot)| slot.since >= *epoch || slot.owner.is_none());
+            let runs = table
+                .slots
+                .iter()
+                .filter(|(_, slot)| slot.since >= *epoch || slot.primary.is_none());
             runs.for_each(|(run, _)| affected.insert(run));
             let ranges = affected.ranges();
             tracing::warn!(node = %id, address, slots, epoch, ranges, "a node is lost: its slots go to others, empty");
@@ -183,12 +185,12 @@ impl Narrator {
             self.table = table;
             return tracing::info!(epoch, "the nodes have their slots again");
         }
-        let owner = |table: &Table, slot| table.owner(slot).map(|member| member.id);
+        let primary = |table: &Table, slot| table.primary(slot).map(|member| member.id);
         let mut is_whole = !table.members.is_empty();
         for slot in 0..SLOTS as u16 {
-            match owner(&table, slot) {
+            match primary(&table, slot) {
                 None => is_whole = false,
-                Some(id) if owner(&self.table, slot) != Some(id) => {
+                Some(id) if primary(&self.table, slot) != Some(id) => {
                     *self.moved.entry(id).or_default() += 1;
                 }
                 Some(_) => {}

@@ -55,7 +55,7 @@ const COORDINATORS: &[u8] = b"/larder/coordinators";
 const PROVIDE_SOON: Duration = Duration::from_secs(3);
 const PROVIDE_EVERY: Duration = Duration::from_secs(10);
 /// In a large cluster, the pause between lookups is this for each connected coordinator, and longer while the
-/// authority is heard.
+/// leader is heard.
 /// Otherwise, the lookups of an overloaded cluster would keep it overloaded.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(500);
 const LOOKUP_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -68,7 +68,7 @@ const PENDING: PendingLimits =
     PendingLimits { of_address: 128, of_strangers: 512, grace: Duration::from_secs(1) };
 /// Minimum interval between log lines about evicted connections.
 const EVICTIONS_EVERY: Duration = Duration::from_secs(10);
-/// A member that has no cluster and no authority after this time accepts the connections of any member. A node that
+/// A member that has no cluster and no leader after this time accepts the connections of any member. A node that
 /// names no member, and has no connection at all, logs a warning.
 const ALONE: Duration = Duration::from_secs(2);
 
@@ -160,7 +160,7 @@ impl Network {
     ) -> Result<Self> {
         let kind = settings.kind;
         let has_names = !settings.join.is_empty() || !known.is_empty();
-        let is_joining = has_names && kind != Kind::Authority;
+        let is_joining = has_names && kind != Kind::OnlyVoter;
         let affiliation = if is_joining { Affiliation::Joining } else { Affiliation::Free };
         let affiliation = Own::new(affiliation);
         let pending = Pending::new(PENDING);
@@ -283,10 +283,10 @@ impl Network {
             self.alone_at = None;
             match self.affiliation.get() {
                 // It has no slot table yet.
-                Affiliation::Joining if self.knows_authority() => {
+                Affiliation::Joining if self.knows_leader() => {
                     self.alone_at = Some(Instant::now() + ALONE);
                 }
-                // Other coordinators may have lost the authority, too. It may look for this member.
+                // Other coordinators may have lost the leader, too. It may look for this member.
                 Affiliation::Joining => self.affiliation.set(Affiliation::Free),
                 Affiliation::Free if self.contacts.is_empty() => tracing::warn!(
                     "this node was started without --join, and no member has joined it: it serves nothing until it \
@@ -305,8 +305,8 @@ impl Network {
     }
 
     /// Returns whether a coordinator that decides alone is connected.
-    fn knows_authority(&self) -> bool {
-        self.contacts.values().any(|contact| contact.kind == Some(Kind::Authority))
+    fn knows_leader(&self) -> bool {
+        self.contacts.values().any(|contact| contact.kind == Some(Kind::OnlyVoter))
     }
 
     /// Announces this coordinator in the DHT if that is due.
@@ -527,7 +527,7 @@ impl Network {
             }
         }
         // A member that misses a coordinator keeps looking: it may return to this address.
-        let is_served = self.kind == Kind::Authority
+        let is_served = self.kind == Kind::OnlyVoter
             || !self.coordinators().is_empty() && !self.discovery.is_missing();
         if let Some(at) = at.filter(|_| is_served && failure == Some(Failure::OtherCluster)) {
             self.discovery.forget(|_, addresses| addresses.contains(&at));
@@ -648,7 +648,7 @@ impl Network {
         }
         self.discovery.found(peer_id, kind, &info.listen_addrs);
         match kind {
-            Kind::Authority if self.kind == Kind::Authority => Some(Event::Rival(id)),
+            Kind::OnlyVoter if self.kind == Kind::OnlyVoter => Some(Event::Rival(id)),
             kind if kind.coordinates() && is_new => Some(Event::Coordinator(id)),
             _ => None,
         }

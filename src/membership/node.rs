@@ -1,12 +1,12 @@
 //! The driver of a node: executes the actions of its [`Lease`], with the workers and the store of the server.
 
-mod bequest;
 mod cluster_stop;
 mod colocation;
 mod disk_health;
 mod pairing;
 mod recovery;
 mod sealing;
+mod slot_notes;
 mod stopping;
 mod surplus;
 
@@ -71,8 +71,8 @@ pub(super) struct Driver {
     replica: Replica,
     data: Option<Arc<DataDir>>,
     enrolment: Enrolment,
-    /// The authority that granted the last lease: its id, its group and its term.
-    authority: Option<(NodeId, u64, u64)>,
+    /// The leader that granted the last lease: its id, its group and its term.
+    leader: Option<(NodeId, u64, u64)>,
     /// When it last got a grant, and any answer.
     granted_ms: u64,
     answered_ms: u64,
@@ -168,7 +168,7 @@ impl Driver {
             enrolment,
             data,
             replica,
-            authority: None,
+            leader: None,
             monitor: Monitor::new(now_ms()),
             lapse: LeaseTimeout::default(),
             steps: VecDeque::new(),
@@ -329,7 +329,7 @@ impl Driver {
         grant: &Grant,
         origin: &Origin,
     ) -> Vec<NodeAction> {
-        if !origin.is_accepted(from, self.authority) && self.lease.is_bound(now) {
+        if !origin.is_accepted(from, self.leader) && self.lease.is_bound(now) {
             tracing::warn!(coordinator = %from, "ignored a coordinator that grants leases: another one does already");
             return Vec::new();
         }
@@ -344,7 +344,7 @@ impl Driver {
             Taken::Refused => return Vec::new(),
             taken => taken == Taken::New,
         };
-        self.authority = Some((from, origin.group, origin.term));
+        self.leader = Some((from, origin.group, origin.term));
         self.granted_ms = now;
         self.down.clone_from(&grant.down);
         match grant.lease_ms {
@@ -419,7 +419,7 @@ impl Driver {
                 _ if self.life.is_sealed() && !matches!(action, NodeAction::Send(_)) => {}
                 NodeAction::Send(mut heartbeat) => {
                     if self.parking.is_loading() {
-                        // The authority waits for this node until it confirms the table.
+                        // The leader waits for this node until it confirms the table.
                         heartbeat.epoch = 0;
                     } else if self.recovery.delays_fence && self.lease.table().is_parked() {
                         // No other node gets parked slots, and a dead party is removed only after they are given back.
@@ -548,7 +548,7 @@ impl Driver {
                     let actions = self.lease.settled(now, *epoch);
                     if !actions.is_empty() {
                         // The standby needs the held epochs before it loses the tickets.
-                        self.bequeath();
+                        self.note_slots();
                         runs.iter().for_each(|(run, _)| self.cluster.imports.settle(run.clone()));
                     }
                     self.steps.pop_front();
@@ -563,7 +563,7 @@ impl Driver {
         self.guard_rebalancing(now);
         self.copier.advance(now);
         self.check_imports();
-        self.bequeath();
+        self.note_slots();
         let before = std::mem::replace(&mut self.transfers, self.copier.report(now));
         let mut actions = self.lease.set_copied(now, self.copier.copied());
         if before != self.transfers && actions.is_empty() {
@@ -601,14 +601,14 @@ impl Driver {
                 fences.publish(&fence);
             }
             if loses {
-                // Their next owner changes the keys.
+                // Their next primary changes the keys.
                 store.touch_watches();
                 store.fills.void_if(|_, key| !fence.slots().has(slot_of(key)));
             }
         }));
     }
 
-    /// Keeps the keys of slots that could not be handed over, if the authority will give them back.
+    /// Keeps the keys of slots that could not be handed over, if the leader will give them back.
     fn end_handover(&mut self, taken: &transfer::Taken) {
         let kept = self.copier.take_kept();
         for (run, epoch) in among(taken, &kept) {
@@ -618,7 +618,7 @@ impl Driver {
         }
         self.dirty = self.dirty.without(&kept);
         self.lease.handed_over(taken, &kept);
-        self.bequeath();
+        self.note_slots();
     }
 
     /// Begins to remove the keys of dirty slots that nothing needs any more.
@@ -708,7 +708,7 @@ impl Driver {
             // A node that has sealed says so itself.
             let change = change.filter(|_| !self.life.is_sealed());
             self.lapse.check(now, change.as_ref(), &self.server);
-            self.network.set_missing(self.monitor.service().lacks_authority());
+            self.network.set_missing(self.monitor.service().lacks_leader());
             self.monitor.set_join_failures(self.network.join_failures());
             publish_service(&self.cluster, &self.monitor, change);
             publish_versions(&self.cluster, self.network.spoken());

@@ -187,7 +187,7 @@ impl Parking {
         }
     }
 
-    /// Returns the answer to an authority that leads a stop.
+    /// Returns the answer to a leader that leads a stop.
     pub(crate) fn readiness(&self, table: &Table) -> Readiness {
         let (valid, is_saved) = (Claim::of(table, self.cluster.id), self.is_saved(table));
         let failure = match &self.failure {

@@ -14,7 +14,7 @@
 //!   an outdated copy: the voter starts a new log with a new id, and the leader adds that as a voter.
 //! - A leader that restarts has to be elected again (`group/log.rs`).
 //! - A confirmation or a committed table is valid only for the leader that requested it, in the same term. openraft
-//!   allows two leaders in one term, so [`Leader`] includes the voter's id.
+//!   allows two leaders in one term, so [`Leadership`] includes the voter's id.
 //! - Confirming a leader waits for no disk (`group/allegiance.rs`).
 //! - A frame names the group and the voter that it is meant for, so it cannot reach a successor at the same address.
 
@@ -32,7 +32,7 @@ mod types;
 pub(super) use directory::{Stored, stored};
 #[cfg(test)]
 pub(super) use runtime::{Paused, exchange_pause};
-pub(super) use types::{Leader, VoterAddress};
+pub(super) use types::{Leadership, VoterAddress};
 
 use super::disk::DataDir;
 use super::network::connections::Channel;
@@ -81,13 +81,13 @@ pub(super) enum Event {
     /// Send this answer.
     Answer(Channel, Answer),
     /// This coordinator is the leader, with the last committed table. `None`: it no longer is.
-    Leads(Leader, Option<Arc<Table>>),
+    Leads(Leadership, Option<Arc<Table>>),
     /// The result of the confirmation with this number.
-    Confirmed(Leader, u64, bool),
+    Confirmed(Leadership, u64, bool),
     /// Whether the proposed table was committed.
-    Written(Leader, bool),
+    Written(Leadership, bool),
     /// Whether the proposed patch of the metadata was committed.
-    Patched(Leader, bool),
+    Patched(Leadership, bool),
     /// The leader or the voters may have changed.
     Changed,
 }
@@ -149,13 +149,13 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Opens the voter of a data directory. `is_alone` is set if this coordinator decides alone, with a file.
+    /// Opens the voter of a data directory. `is_only_voter` is set if this coordinator decides alone, with a file.
     ///
     /// # Errors
     /// Its log cannot be read, or is damaged.
-    pub(super) fn new(data: &DataDir, endpoint: VoterAddress, is_alone: bool) -> Result<Self> {
+    pub(super) fn new(data: &DataDir, endpoint: VoterAddress, is_only_voter: bool) -> Result<Self> {
         let mut directory = VoterDir::open(data, endpoint.member)?;
-        if is_alone && directory.group() != 0 {
+        if is_only_voter && directory.group() != 0 {
             // The process ended before it could mark the file as superseded.
             directory = directory.renew()?;
         }

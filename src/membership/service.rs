@@ -14,7 +14,7 @@ use crate::stats::unix_us;
 use crate::store::Occupancy;
 
 /// How long a node may be without a lease before its subscribers are disconnected. Often nobody has missed a message:
-/// while the authority restarts, no node serves, and then each keeps its slots. If a node has lost slots meanwhile, it
+/// while the leader restarts, no node serves, and then each keeps its slots. If a node has lost slots meanwhile, it
 /// learns this with its next lease.
 const LAPSE_MS: u64 = 5000;
 

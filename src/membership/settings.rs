@@ -12,8 +12,8 @@ pub(crate) enum Kind {
     Node,
     /// Routes requests.
     Coordinator,
-    /// Routes requests, and is the authority.
-    Authority,
+    /// Routes requests, and decides on the slot table without other voters.
+    OnlyVoter,
 }
 
 impl Kind {
@@ -24,7 +24,7 @@ impl Kind {
 
     /// Parses the text of [`fmt::Display`]. `None` for other software.
     pub(super) fn read(text: &str) -> Option<Self> {
-        [Kind::Node, Kind::Coordinator, Kind::Authority]
+        [Kind::Node, Kind::Coordinator, Kind::OnlyVoter]
             .into_iter()
             .find(|kind| kind.to_string() == text)
     }
@@ -35,7 +35,7 @@ impl fmt::Display for Kind {
         f.write_str(match self {
             Kind::Node => "larder node",
             Kind::Coordinator => "larder coordinator",
-            Kind::Authority => "larder authority",
+            Kind::OnlyVoter => "larder authority",
         })
     }
 }

@@ -15,10 +15,10 @@ pub(super) enum Step {
     Copy(Vec<Move>),
     /// Wait until the standby has all changes so far, or a table has revoked its stream.
     Replicate,
-    /// Send the last changes of slots that were taken to their next owners.
+    /// Send the last changes of slots that were taken to their next primaries.
     HandOver(Taken),
     /// Report to the lease that this table is in effect, once these slots have no keys except those copied by their
-    /// last owner.
+    /// last primary.
     Settle(Epoch, Taken),
 }
 

@@ -83,19 +83,19 @@ pub(super) struct Offer {
 pub(super) enum Request {
     /// To a coordinator.
     Heartbeat(Heartbeat),
-    /// From the authority: a heartbeat will be answered with a table of this epoch, or with another change.
+    /// From the leader: a heartbeat will be answered with a table of this epoch, or with another change.
     News(Epoch),
-    /// Between two processes that both act as the authority: whether the sender has decided on a table, and since when
-    /// it has been the authority, in milliseconds since 1970.
+    /// Between two processes that both act as the leader: whether the sender has decided on a table, and since when
+    /// it has been the leader, in milliseconds since 1970.
     Rival(bool, u64),
     /// From a coordinator: give your slots to others, and stop.
     Leave,
     /// From a coordinator, on behalf of an operator: swap roles with your standby.
     Failover,
-    /// From a coordinator, on behalf of an operator: retry failed copies of keys to the next owners of their slots.
+    /// From a coordinator, on behalf of an operator: retry failed copies of keys to the next primaries of their slots.
     /// `true`: if that fails again, give the slots up without them.
     Rebalance(bool),
-    /// From a coordinator to the authority, on behalf of an operator: do not wait for this node any longer.
+    /// From a coordinator to the leader, on behalf of an operator: do not wait for this node any longer.
     Abandon(NodeId),
     /// The same: this machine is gone for good.
     Shrink(String),
@@ -105,15 +105,15 @@ pub(super) enum Request {
     Group(Frame),
     /// From a coordinator to the leader, on behalf of an operator.
     Voters(VoterOrder),
-    /// From a coordinator to the authority, on behalf of an operator: stop the whole cluster.
+    /// From a coordinator to the leader, on behalf of an operator: stop the whole cluster.
     Stop(stop::Order),
-    /// From the authority, repeatedly, while it does that.
+    /// From the leader, repeatedly, while it does that.
     Stopping(stop::Progress),
-    /// To all coordinators, repeatedly: the authority is to edit the metadata.
+    /// To all coordinators, repeatedly: the leader is to edit the metadata.
     Edit(EditId, Edit),
-    /// From the authority: the result.
+    /// From the leader: the result.
     Edited(EditId, Edited),
-    /// Between nodes, through the authority, with the epoch of the first sender's table.
+    /// Between nodes, through the leader, with the epoch of the first sender's table.
     Inquiries(Epoch, Vec<Inquiry>),
     /// Says only to which cluster the sender belongs. Requests that only newer releases know are read as this one.
     Empty,
@@ -308,11 +308,11 @@ pub(super) struct Referral {
 /// An answer.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Answer {
-    /// From the authority, to a heartbeat.
+    /// From the leader, to a heartbeat.
     Grant(Box<Grant>, Box<Origin>),
     /// Between voters: the number of the frame, and the text, which is empty if the voter is not ready.
     Group(u64, String),
-    /// From the authority, to a heartbeat: another process with the sender's id is running at this address. From any
+    /// From the leader, to a heartbeat: another process with the sender's id is running at this address. From any
     /// coordinator, with the sender's own address: the coordinator announces that address, too.
     Duplicate(String),
     /// To [`Request::Stopping`].
@@ -389,10 +389,10 @@ impl From<AnswerFields> for SentAnswer {
     }
 }
 
-/// The authority that sent a grant, and its view of the cluster.
+/// The leader that sent a grant, and its view of the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Origin {
-    /// The authority's address for RESP.
+    /// The leader's address for RESP.
     pub(super) address: String,
     /// Its view of the cluster, for coordinators.
     pub(super) status: Option<Status>,
@@ -417,13 +417,13 @@ impl Origin {
         !ids.is_empty() && !ids.contains(&coordinator)
     }
 
-    /// Returns whether a node accepts this authority while it holds a lease from another one. `last` is the identifier,
-    /// group and term of that one. A node must not accept two authorities that do not know of each other. The next
+    /// Returns whether a node accepts this leader while it holds a lease from another one. `last` is the identifier,
+    /// group and term of that one. A node must not accept two leaders that do not know of each other. The next
     /// leader of the same group has a later term, and knows what the last one granted.
     pub(super) fn is_accepted(&self, from: NodeId, last: Option<(NodeId, u64, u64)>) -> bool {
-        last.is_none_or(|(authority, group, term)| {
-            // A group can replace a single authority.
-            authority == from || [0, self.group].contains(&group) && self.term > term
+        last.is_none_or(|(leader, group, term)| {
+            // A group can replace a voter that decides alone.
+            leader == from || [0, self.group].contains(&group) && self.term > term
         })
     }
 }

@@ -57,13 +57,13 @@ impl Format {
 /// What a coordinator of a cluster knows of the slot table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TableState {
-    /// Whether the authority can write it.
+    /// Whether the leader can write it.
     pub(super) is_writable: bool,
     /// Slots that are to move to other nodes.
     pub(super) slots_to_move: u16,
     /// How many of their keys have been copied, while that is in progress.
     pub(super) copied_percent: Option<u8>,
-    /// Keys of moved slots that were not copied, while this coordinator was the authority.
+    /// Keys of moved slots that were not copied, while this coordinator was the leader.
     pub(super) lost_keys: u64,
 }
 
@@ -203,7 +203,7 @@ impl Figures {
             out.fills(all);
         }
         if let Some((begun, stalled)) = self.streams {
-            let help = "Streams between an owner and its standby that this node has begun";
+            let help = "Streams between a primary and its standby that this node has begun";
             out.one(("larder_standby_streams", None, help), counter(begun));
             let help = "Those that broke, or whose standby was too slow";
             out.one(("larder_standby_stalls", None, help), counter(stalled));
@@ -215,7 +215,7 @@ impl Figures {
         let of_node = self.has_keys.then_some(report.cache.lost_in_moves);
         if let Some(keys) = of_node.or(self.table.map(|table| table.lost_keys)) {
             let help =
-                "Keys of moved slots that did not fit (nodes) or were not copied (the authority)";
+                "Keys of moved slots that did not fit (nodes) or were not copied (the leader)";
             out.one(("larder_lost_keys", None, help), counter(keys));
         }
         let nodes = report.nodes.iter();
@@ -227,7 +227,7 @@ impl Figures {
             ),
             nodes.map(|node| (vec![("node", node.addr.as_str())], gauge(u64::from(node.up)))),
         );
-        let help = "Whether the authority can write the slot table; if not, no slot moves";
+        let help = "Whether the leader can write the slot table; if not, no slot moves";
         out.each(
             ("larder_cluster_table_writable", None, help),
             self.table.iter().map(|table| (Vec::new(), gauge(table.is_writable.into()))),
@@ -485,14 +485,14 @@ impl Families {
     }
 
     fn standbys(&mut self, all: &Standbys) {
-        let help = "Slots whose owner has no standby in sync";
+        let help = "Slots whose primary has no standby in sync";
         self.one(("larder_cluster_unprotected_slots", None, help), gauge(all.unprotected_slots));
-        let help = "Standbys that have no owner";
+        let help = "Standbys that have no primary";
         self.one(("larder_cluster_spare_standbys", None, help), gauge(all.spare.len() as u64));
         let pairs = all.pairs.iter();
         self.each(
-            ("larder_standby_in_sync", None, "Whether an owner has a standby in sync"),
-            pairs.map(|it| (vec![("node", it.owner.as_str())], gauge(it.is_in_sync().into()))),
+            ("larder_standby_in_sync", None, "Whether a primary has a standby in sync"),
+            pairs.map(|it| (vec![("node", it.primary.as_str())], gauge(it.is_in_sync().into()))),
         );
     }
 

@@ -27,21 +27,22 @@ pub(super) struct Sample {
     pub(super) slow: slow::Log,
 }
 
-/// Consecutive slots, and the address of their owner.
+/// Consecutive slots, and the address of their primary.
 #[derive(Serialize)]
 pub(super) struct Run {
     start: u16,
     end: u16,
-    owner: Option<String>,
+    #[serde(rename = "owner")]
+    primary: Option<String>,
 }
 
 pub(super) fn runs(table: &Table) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     for (slots, _) in table.slots.iter() {
-        let owner = table.owner(slots.start).map(|owner| owner.address.to_string());
-        match runs.last_mut().filter(|last| last.owner == owner) {
+        let primary = table.primary(slots.start).map(|primary| primary.address.to_string());
+        match runs.last_mut().filter(|last| last.primary == primary) {
             Some(last) => last.end = slots.end,
-            None => runs.push(Run { start: slots.start, end: slots.end, owner }),
+            None => runs.push(Run { start: slots.start, end: slots.end, primary }),
         }
     }
     runs

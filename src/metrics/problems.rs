@@ -94,14 +94,14 @@ pub(super) fn list(
             all.push(Problem { is_severe, text });
         }
     };
-    let is_cut_off = cluster.is_some_and(|it| !it.service.authority_heard);
+    let is_cut_off = cluster.is_some_and(|it| !it.service.leader_heard);
     for (at, mut text) in findings.into_iter().enumerate() {
         if at == 0 && is_cut_off {
             text.push_str(". Check that the coordinators run, and that their ports for members can be reached");
         }
         add(at == 0 && !is_healthy, text);
     }
-    // Without the authority no node holds a lease, which is one problem.
+    // Without the leader no node holds a lease, which is one problem.
     for node in full.nodes.iter().filter(|node| !(is_cut_off && node.answers())) {
         if let Some(text) = of_node(node, cluster.zip(table)) {
             add(!node.up, text);
@@ -160,8 +160,8 @@ fn of_node(node: &NodeReport, cluster: Option<(&Overview, &Table)>) -> Option<St
         ));
     }
     let replaced = cluster.filter(|(cluster, _)| {
-        let mut owners = cluster.nodes.iter().filter(|(_, slots)| *slots > 0).peekable();
-        owners.peek().is_some() && owners.all(|(owner, _)| owner.address != *addr)
+        let mut primaries = cluster.nodes.iter().filter(|(_, slots)| *slots > 0).peekable();
+        primaries.peek().is_some() && primaries.all(|(primary, _)| primary.address != *addr)
     });
     let effect = match replaced {
         Some((cluster, table)) => fate_of_keys(addr, cluster, table),

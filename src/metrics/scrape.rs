@@ -2,7 +2,7 @@
 //!
 //! `/metrics` describes one member, so a `larder server` would need a scrape for its coordinator and for each of its
 //! nodes. [`SERVER`] describes them all in one response, in which sums over all servers count everything once: requests
-//! are those of the coordinator, as the nodes see the same ones again, and keys are those of owners, as standbys hold
+//! are those of the coordinator, as the nodes see the same ones again, and keys are those of primaries, as standbys hold
 //! copies of them.
 
 use super::families::{Figures, TableState};
@@ -41,11 +41,11 @@ pub(super) fn figures(member: &Server, report: Option<Report>, warnings: Vec<War
 /// Describes a cluster that has no standbys. Without these series, its dashboard would look like a failed scrape.
 pub(super) fn no_standbys(coordinator: &Server) -> Standbys {
     let view = coordinator.cluster_handle().map(|cluster| cluster.view());
-    let owners = view.iter().flat_map(|view| view.table.members.values());
+    let primaries = view.iter().flat_map(|view| view.table.members.values());
     Standbys {
         unprotected_slots: SLOTS as u64,
-        pairs: owners
-            .map(|owner| Pair { owner: owner.address.clone(), ..Pair::default() })
+        pairs: primaries
+            .map(|primary| Pair { primary: primary.address.clone(), ..Pair::default() })
             .collect(),
         ..Standbys::default()
     }

@@ -1,7 +1,7 @@
-//! Copies the keys of some slots to their next owner, while this node still serves the slots.
+//! Copies the keys of some slots to their next primary, while this node still serves the slots.
 //!
 //! The transfer sends the journal of the slots: their keys, and what changes afterwards. After a table has
-//! taken slots, and once no request for them is in flight, it sends their last changes and reports to the next owner
+//! taken slots, and once no request for them is in flight, it sends their last changes and reports to the next primary
 //! that the copy is complete (`cluster/migration/imports.rs` is the other end). A failure ends the transfer, and
 //! [`copier`] starts another one.
 
@@ -31,9 +31,9 @@ use tokio::time::sleep;
 
 /// Interval between the rounds in which changes are sent, after the walk.
 const CHANGES_EVERY: Duration = Duration::from_millis(5);
-/// Interval between queries whether databases were flushed at the next owner.
+/// Interval between queries whether databases were flushed at the next primary.
 const ASK_EVERY: Duration = Duration::from_millis(100);
-/// How long the next owner may lack memory before the transfer fails.
+/// How long the next primary may lack memory before the transfer fails.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Slots that a table has taken from this node: runs, each with the epoch in which the node lost it.
@@ -52,11 +52,11 @@ pub(crate) fn among(taken: &Taken, slots: &SlotSet) -> Taken {
 /// The progress of a transfer.
 #[derive(Clone, Default)]
 pub(crate) struct Progress {
-    /// The next owner has accepted the connection.
+    /// The next primary has accepted the connection.
     pub(crate) has_connected: bool,
-    /// The next owner has all keys, except for the last changes.
+    /// The next primary has all keys, except for the last changes.
     pub(crate) is_complete: bool,
-    /// Slots were taken before the walk had ended, so the next owner lacks some of their keys.
+    /// Slots were taken before the walk had ended, so the next primary lacks some of their keys.
     pub(crate) is_partial: bool,
     /// Sending the last changes will not take long, and there is memory for all keys that must fit.
     pub(crate) is_ready: bool,
@@ -66,7 +66,7 @@ pub(crate) struct Progress {
     pub(crate) obstacle: Option<String>,
     /// How many times slots have been handed over.
     pub(crate) handed_over: usize,
-    /// The keys of these slots that the next owner had no room for, or that were too long.
+    /// The keys of these slots that the next primary had no room for, or that were too long.
     pub(crate) lost_keys: u64,
     /// The part of the keys that the walk has visited.
     pub(crate) percent: u8,
@@ -97,7 +97,7 @@ pub(crate) struct Transfer {
     pub(crate) backlog: Backlog,
 }
 
-/// Keys that the next owner lacks, apart from the last changes.
+/// Keys that the next primary lacks, apart from the last changes.
 #[derive(Default)]
 pub(crate) struct Backlog {
     brake: Brake,
@@ -105,9 +105,9 @@ pub(crate) struct Backlog {
     databases: DbSet,
     /// Keys whose values are too large for a release without the journal, with the sizes in bytes.
     too_long: BTreeMap<(u8, Vec<u8>), usize>,
-    /// When the next owner was last asked whether databases were flushed there.
+    /// When the next primary was last asked whether databases were flushed there.
     asked: Option<Instant>,
-    /// Since when the next owner has had no memory for keys that must fit.
+    /// Since when the next primary has had no memory for keys that must fit.
     full_since: Option<Instant>,
 }
 
@@ -144,7 +144,7 @@ impl Transfer {
     /// Runs until all slots are handed over.
     ///
     /// # Errors
-    /// The next owner cannot be reached or refuses keys.
+    /// The next primary cannot be reached or refuses keys.
     pub(crate) async fn run(&mut self) -> Result<()> {
         let error = if self.taken.is_empty() {
             let Err(error) = self.copy().await else { return Ok(()) };
@@ -244,18 +244,18 @@ impl Transfer {
         self.news.notify_one();
     }
 
-    /// Connects to the next owner.
+    /// Connects to the next primary.
     async fn connect(&self, time: Duration) -> Result<Target> {
         Target::connect(&self.server, (self.to, &self.addr), time, (&self.steps, &self.must_fit))
             .await
     }
 
-    /// Returns the epoch that has admitted the next owner's process.
+    /// Returns the epoch that has admitted the next primary's process.
     fn admission(&self) -> Epoch {
         self.cluster.view().table.admission_of(self.to)
     }
 
-    /// Enables this node's keyspace notifications at the next owner, unless that has some of its own. Applications
+    /// Enables this node's keyspace notifications at the next primary, unless that has some of its own. Applications
     /// enable them once, by CONFIG SET, and their subscribers would miss the events of nodes that have started since.
     /// The cluster does not store it at feature level 0, or if cluster-aware clients set it at each node.
     async fn pass_on_events(&self, target: &mut Target) -> Result<()> {
@@ -272,7 +272,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// Hands slots over without their keys, to a next owner that cannot receive copies.
+    /// Hands slots over without their keys, to a next primary that cannot receive copies.
     async fn hand_over_nothing(&mut self) -> Result<()> {
         self.report(|progress| (progress.is_complete, progress.is_ready) = (true, true));
         while self.taken.recv().await.is_some() {
@@ -281,7 +281,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// Begins to read the journal of the slots, in the form that the next owner needs.
+    /// Begins to read the journal of the slots, in the form that the next primary needs.
     async fn reader(&self, target: &mut Target) -> Result<Reader> {
         target.negotiate(&self.store).await?;
         let journal = Reader::new(self.store.clone(), self.slots.clone());
@@ -291,7 +291,7 @@ impl Transfer {
         Ok(journal)
     }
 
-    /// Sends all keys. Ends early if a table takes slots, as the time of a leaving node is over: the next owner then
+    /// Sends all keys. Ends early if a table takes slots, as the time of a leaving node is over: the next primary then
     /// keeps the keys that it has got. Their changes are followed, so none of them is stale.
     async fn walk(&mut self, journal: &mut Reader, target: &mut Target) -> Result<()> {
         let all = self.store.lock_none(0, now_ms()).keys_of(&self.slots);

@@ -1,4 +1,4 @@
-//! What a standby gets from its owner beside the keys: prepared transactions, the outcomes of delegated requests,
+//! What a standby gets from its primary beside the keys: prepared transactions, the outcomes of delegated requests,
 //! completion records, messages for subscribers, scripts, function libraries, and the import that is under way.
 
 use crate::command::scripting::libraries;
@@ -27,7 +27,7 @@ pub(crate) fn take_over(node: &NodeHandle) {
     node.server.waiters.delegated.take_over();
 }
 
-/// Forgets what only an owner may act on. A former owner must do so before it stops holding its output.
+/// Forgets what only a primary may act on. A former primary must do so before it stops holding its output.
 pub(crate) fn abdicate(node: &NodeHandle) {
     node.ledger.abdicate();
     node.ledger.forget_notes();

@@ -419,7 +419,7 @@ impl Service for Local {
             if queued(&queue).all(|(found, args)| self.has_code(call, index, found, args))
                 && let Some(member) = &self.executor(index).node.member
                 && member.admit_all(guard, call.session, queued(&queue)).is_ok()
-                // Only the owner of the watched keys knows whether they have changed.
+                // Only the primary of the watched keys knows whether they have changed.
 && watched.all(|(_, key)| member.admit_slot(guard, call.session, slot_of(key)).is_ok())
 && let Some(exec) = command::find(b"EXEC")
             {

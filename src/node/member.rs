@@ -154,8 +154,9 @@ impl Member {
     pub(super) fn slot_of_pair(&self) -> Option<u16> {
         let (fence, view) = (self.cluster.fences.as_ref()?.current(), self.cluster.view());
         let table = Some(&view.table).filter(|it| fence.slots().is_empty() && it.has_pairs())?;
-        let owner = table.stream_to(self.cluster.id).map_or(self.cluster.id, |(owner, _)| owner.id);
-        table.owned_by(table.number(owner)?).next().map(|(run, _)| run.start)
+        let primary =
+            table.stream_to(self.cluster.id).map_or(self.cluster.id, |(primary, _)| primary.id);
+        table.owned_by(table.number(primary)?).next().map(|(run, _)| run.start)
     }
 
     /// Checks a request for a single key, given its slot.
@@ -366,8 +367,8 @@ impl Member {
         match entered.check(slot) {
             // If the lease ended during the batch, the client would lose its connection. A link recovers from that.
             Ok(()) if session.is_local() && entered.is_ending() => Err(Refusal::NoLease),
-            // Copies need no lease, since nobody can read them yet. After a restart of the authority, their current
-            // owner may get a lease earlier than this node, and sends the last changes at once.
+            // Copies need no lease, since nobody can read them yet. After a restart of the leader, their current
+            // primary may get a lease earlier than this node, and sends the last changes at once.
             Err(_)
                 if session.is_import()
                     && self.cluster.imports.admits(session.client.id, slot, session.db()) =>
@@ -393,19 +394,19 @@ impl Member {
         // A former primary loses its lease as it stops, and can still send its clients to the new one.
         let can_redirect = view.table.has_pairs()
             && !view.table.has_slots(self.cluster.id)
-            && view.table.owner(slot).is_some();
+            && view.table.primary(slot).is_some();
         if matches!(why, Refusal::NoLease) && !can_redirect {
             return Error::CLUSTER_DOWN;
         }
         // The old primary may already send clients here, and they give up after a few redirections.
-        let is_heir = |owner: NodeId| {
+        let is_heir = |primary: NodeId| {
             let stream = view.table.stream_to(self.cluster.id);
-            stream.is_some_and(|(from, stream)| from.id == owner && stream.is_switching)
+            stream.is_some_and(|(from, stream)| from.id == primary && stream.is_switching)
         };
-        match view.table.owner(slot) {
-            Some(owner) if owner.id != self.cluster.id && !is_heir(owner.id) => {
+        match view.table.primary(slot) {
+            Some(primary) if primary.id != self.cluster.id && !is_heir(primary.id) => {
                 // In Redis's format, an IPv6 address has no brackets.
-                let (host, port) = owner.host_and_port();
+                let (host, port) = primary.host_and_port();
                 Error::from(format!("MOVED {slot} {host}:{port}"))
             }
             None if view.table.members.is_empty() || view.table.is_parked() => Error::CLUSTER_DOWN,

@@ -141,7 +141,7 @@ impl Node {
                     // The standby was lost after the promise to commit, so this must not count as confirmed.
                     node.check_kept(server)?;
                 }
-                // The slots may have another owner, so what was read may be stale.
+                // The slots may have another primary, so what was read may be stale.
                 return if cluster.has_lease() { Ok(()) } else { Err(NO_LEASE) };
             }
             _ if !fence.holds(now_ms()) => return Err(NO_LEASE),

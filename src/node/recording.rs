@@ -48,14 +48,14 @@ pub(super) fn register(node: &NodeHandle, call: &mut Call<'_>, id: u64) -> Resul
     Ok(())
 }
 
-/// Runs `ask`, whose answer counts only if this process is the owner.
-fn as_owner<T>(server: &Server, ask: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+/// Runs `ask`, whose answer counts only if this process is the primary.
+fn as_primary<T>(server: &Server, ask: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     let cluster = server.member().ok_or(NO_PARTS)?;
     let fence = cluster.fences.as_ref().ok_or(NO_PARTS)?.current();
-    let is_owner = || !fence.slots().is_empty() && !cluster.stop.is_sealed();
-    let serves = || fence.holds(now_ms()) && is_owner();
+    let is_primary = || !fence.slots().is_empty() && !cluster.stop.is_sealed();
+    let serves = || fence.holds(now_ms()) && is_primary();
     serves().then(ask).filter(|_| serves()).unwrap_or_else(|| {
-        let is_passing = is_owner() && server.expects_renewal(fence.until_ms());
+        let is_passing = is_primary() && server.expects_renewal(fence.until_ms());
         Err(if is_passing { AWAITS_LEASE } else { NOT_SERVING })
     })
 }
@@ -63,7 +63,7 @@ fn as_owner<T>(server: &Server, ask: impl FnOnce() -> Result<T, Error>) -> Resul
 /// Executes REPORT.
 pub(super) fn report(node: &NodeHandle, id: u64, reply: &mut Reply<'_>) -> Result<(), Error> {
     let server = &*node.server;
-    match as_owner(server, || node.completions.report(id))? {
+    match as_primary(server, || node.completions.report(id))? {
         None => reply.int(0),
         Some(records) if node.check_kept(server).is_ok() => reply.bulk(records.encoded()),
         // The link may have been closed because the log, or a required standby, lacks these writes.
@@ -74,7 +74,7 @@ pub(super) fn report(node: &NodeHandle, id: u64, reply: &mut Reply<'_>) -> Resul
 
 /// Executes OUTCOME.
 pub(super) fn outcome(node: &NodeHandle, id: u64, reply: &mut Reply<'_>) -> Result<(), Error> {
-    let outcome = as_owner(&node.server, || {
+    let outcome = as_primary(&node.server, || {
         node.ledger.seal(id);
         if node.ledger.is_undecided(id) {
             return Err(Error::new("TRYAGAIN the transaction is not decided yet"));

@@ -88,14 +88,14 @@ impl Relay {
         let is_read =
             row.has(flag::READONLY) || row.route == Route::Channel || uses_all_keys(found);
         let is_own = match view.table.stream_to(self.cluster.id) {
-            Some((owner, _)) => owner.id == view.table.owner(slot)?.id,
+            Some((primary, _)) => primary.id == view.table.primary(slot)?.id,
             // A standby that stops or was dropped stays a replica until its clients look at the cluster again.
             None => session.reads_replicas && !view.table.has_slots(self.cluster.id),
         };
         (is_read && is_own && !session.is_routed()).then_some(slot)
     }
 
-    /// Passes such a request on to the owner. This node's copy may be ahead of what the owner has confirmed, or revoked,
+    /// Passes such a request on to the primary. This node's copy may be ahead of what the primary has confirmed, or revoked,
     /// and some clients that read from replicas answer MOVED by asking the replica again.
     #[cold]
     pub(super) fn read(
@@ -107,8 +107,8 @@ impl Relay {
     ) -> Outcome {
         let coordinator = self.coordinator();
         call.session.has_relayed = true;
-        if coordinator.awaits_owner(slot) {
-            // This node may be that owner.
+        if coordinator.awaits_primary(slot) {
+            // This node may be that primary.
             retry_soon(call.session);
             Outcome::Wait
         } else if found.row.run.wait.is_some() {
@@ -118,7 +118,7 @@ impl Relay {
         }
     }
 
-    /// Passes a transaction on to the owner, if it consists of such requests with keys.
+    /// Passes a transaction on to the primary, if it consists of such requests with keys.
     #[cold]
     pub(super) fn read_all(
         &self,
@@ -131,7 +131,7 @@ impl Relay {
                 .filter(|_| !found.row.keys.is_none())
         };
         let slots: Vec<u16> = queued(&queue).map(slot_of).collect::<Option<_>>()?;
-        if slots.into_iter().any(|slot| self.coordinator().awaits_owner(slot)) {
+        if slots.into_iter().any(|slot| self.coordinator().awaits_primary(slot)) {
             retry_soon(call.session);
             call.session.queue = Some(Box::new(queue));
             return Some(Outcome::Wait);

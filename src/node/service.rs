@@ -39,7 +39,7 @@ impl Service for Node {
     #[inline(always)]
     fn begin_batch(&self) -> Held<'_> {
         let keyspace = self.store.lock_none(0, 0);
-        Held { keyspace, is_shared: !self.is_alone(), guard: LeaseGuard::default() }
+        Held { keyspace, is_shared: !self.has_one_worker(), guard: LeaseGuard::default() }
     }
 
     fn hold<'a>(&'a self, held: &mut Held<'a>, batch: impl Iterator<Item = (Found, u64)>) {

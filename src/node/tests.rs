@@ -99,12 +99,12 @@ impl Drop for Peer {
     }
 }
 
-fn table(owners: &[(&Peer, Range<u16>)]) -> Table {
+fn table(primaries: &[(&Peer, Range<u16>)]) -> Table {
     let mut table = Table { epoch: 7, ..Table::default() };
-    for (member, slots) in owners {
+    for (member, slots) in primaries {
         let (id, address) = (member.cluster.id, member.cluster.address.clone());
         let number = table.admit(Member { id, address, capacity: 1 });
-        table.set_owner(slots.clone(), Some(number));
+        table.set_primary(slots.clone(), Some(number));
     }
     table
 }
@@ -234,7 +234,7 @@ fn clients_are_told_where_a_slot_is() {
     let between = "-TRYAGAIN Slot 5061 is between two nodes; nothing was executed";
     conn.expect(&[("EXEC", between), ("EXEC", "-ERR EXEC without MULTI")]);
     shared.epoch += 1;
-    shared.set_owner(0..6000, None);
+    shared.set_primary(0..6000, None);
     one.tell(&shared);
     conn.expect(&[("SET bar 1", between), ("PING", "+PONG")]);
     // According to the table, the slot belongs to this node, but its fence does not admit it yet.
@@ -387,7 +387,7 @@ fn nothing_is_replied_after_the_lease() {
         // A transaction does not leave the fence. Without one, a long command ends a part of the batch.
         for lines in [
             &["MULTI", "SET a 1", "DEBUG SLEEP 0.4", "GET a", "EXEC", "PING"][..],
-            // The subscribers may be at the next owner.
+            // The subscribers may be at the next primary.
             &["MULTI", "PUBLISH a x", "DEBUG SLEEP 0.4", "EXEC", "PING"],
             &["SET a 1", "DEBUG SLEEP 0.4", "GET a", "PING"],
         ] {

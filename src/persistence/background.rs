@@ -87,14 +87,14 @@ fn is_due(node: &NodeHandle, elapsed: Duration) -> bool {
 
 /// Returns whether the keys in the store are worth a file.
 fn has_keys(node: &NodeHandle) -> bool {
-    !node.replication.has_tenures() || node.replication.estate.view().provenance.is_some()
+    !node.replication.has_tenures() || node.replication.file_notes.view().provenance.is_some()
 }
 
-/// Returns whether slots are on their way to this node, or between two owners. Their keys may be in no node's snapshot.
+/// Returns whether slots are on their way to this node, or between two primaries. Their keys may be in no node's snapshot.
 fn is_moving(server: &Server) -> bool {
     server.member().is_some_and(|cluster| {
         !cluster.imports.slots().is_empty()
-            || cluster.view().table.slots.iter().any(|(_, slot)| slot.owner.is_none())
+            || cluster.view().table.slots.iter().any(|(_, slot)| slot.primary.is_none())
     })
 }
 
@@ -115,7 +115,7 @@ fn save_latest(node: &NodeHandle) -> Result<Saved> {
     let check = || {
         ensure!(!is_suspended(node), "the node is starting or stopping");
         if let Some((first, fences)) = first.as_ref().zip(fences) {
-            // Their keys would be in the snapshot of neither owner.
+            // Their keys would be in the snapshot of neither primary.
             let has_lost = first.has_more_than(&fences.current());
             ensure!(!has_lost, "slots have moved to another node meanwhile; try again");
         }
@@ -126,8 +126,11 @@ fn save_latest(node: &NodeHandle) -> Result<Saved> {
         return manual::save(node, path, &check);
     }
     node.saves.is_outdated.store(false, Relaxed);
-    let content =
-        if node.replication.has_tenures() { Content::Estate } else { Content::Slots(&slots, &[]) };
+    let content = if node.replication.has_tenures() {
+        Content::WithNotes
+    } else {
+        Content::Slots(&slots, &[])
+    };
     let (_, saved) = save(node, LATEST, content, &check)?;
     if node.log.outflow().is_none() && node.log.is_left_over.swap(false, Relaxed) {
         match node.server.member() {

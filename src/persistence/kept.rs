@@ -128,8 +128,8 @@ pub(super) fn make_way(directory: &Path, note: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether an owner and its standby in sync both log all writes that a file has. A node that returns often
-/// gets the keys of another owner, so no file of its own would ever supersede its former log.
+/// Returns whether a primary and its standby in sync both log all writes that a file has. A node that returns often
+/// gets the keys of another primary, so no file of its own would ever supersede its former log.
 fn is_logged_elsewhere(file: &Provenance, table: &Table) -> bool {
     let has_standby =
         table.stream(file.lineage.0).is_some_and(|it| it.is_in_sync && it.standby_logs);

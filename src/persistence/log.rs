@@ -369,7 +369,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
         // Without valid keys, a member has nothing that could replace its file.
         let has_keys = || {
             self.node.server.member().is_none()
-                || self.node.replication.estate.view().provenance.is_some()
+                || self.node.replication.file_notes.view().provenance.is_some()
         };
         // After a step of the system's clock, the next process would misread the deadlines in the file.
         let is_stale = |file: &LogFile| has_grown(file) || file.journal.has_old_clock();

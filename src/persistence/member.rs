@@ -110,19 +110,19 @@ pub(crate) fn set_all_aside(node: &NodeHandle, one: &Path) -> Result<Option<Path
 }
 
 /// Makes the state of a member that has sealed durable: in its log if that works, and otherwise as its final snapshot.
-pub(crate) fn save_estate(node: &NodeHandle, runtime: &tokio::runtime::Handle) -> Result<()> {
+pub(crate) fn save_with_notes(node: &NodeHandle, runtime: &tokio::runtime::Handle) -> Result<()> {
     node.saves.is_suspended.store(true, Relaxed);
     if node.log.promised().is_some() && runtime.block_on(node.log.sync()) {
         tracing::info!("the append-only file has all keys");
         // As in Redis, a stop updates the file of backup jobs. Otherwise, putting their last copy back would change nothing.
         if named_snapshot().is_some_and(Path::exists)
             && node.server.process.is_alone()
-            && node.replication.estate.view().provenance.is_some_and(|it| !it.is_copy)
-            && let Err(error) = save(node, LATEST, Content::Estate, &|| Ok(()))
+            && node.replication.file_notes.view().provenance.is_some_and(|it| !it.is_copy)
+            && let Err(error) = save(node, LATEST, Content::WithNotes, &|| Ok(()))
         {
             tracing::warn!("{error:#}; the previous snapshot stays");
         }
         return Ok(());
     }
-    write_final(node, Content::Estate).map(drop)
+    write_final(node, Content::WithNotes).map(drop)
 }

@@ -1,7 +1,7 @@
 //! The note in the file of a member whose table has tenures: `tenure `, the provenance as a line of JSON, and the frames of
 //! what a standby inherits. A log has it in pieces, so that a round repeats only those that have changed.
 
-use crate::cluster::failover::pairs::Heritage;
+use crate::cluster::failover::pairs::HeldSlots;
 use crate::cluster::failover::tenures::{Provenance, Source};
 use crate::cluster::{Epoch, SlotRuns};
 use crate::journal::frame;
@@ -48,10 +48,10 @@ impl Note {
         Rules::parse(&String::from_utf8_lossy(self.get(Kind::Rules).unwrap_or_default()))
     }
 
-    /// Returns for each slot the epoch since which the member had its keys, as the owner or by a ticket; 0 if they are
+    /// Returns for each slot the epoch since which the member had its keys, as the primary or by a ticket; 0 if they are
     /// not valid.
     pub(crate) fn epochs(&self) -> SlotRuns<Epoch> {
-        let mut epochs = self.parse::<Heritage>(Kind::Held).unwrap_or_default().held().clone();
+        let mut epochs = self.parse::<HeldSlots>(Kind::Held).unwrap_or_default().held().clone();
         let tickets = self.parse(Kind::Tickets).unwrap_or_else(|| SlotRuns::new(0));
         tickets.iter().filter(|&(_, it)| it > 0).for_each(|(run, epoch)| epochs.set(run, epoch));
         epochs

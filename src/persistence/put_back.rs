@@ -67,7 +67,7 @@ pub(crate) fn load_pending(node: &NodeHandle) -> Result<()> {
         ensure!(!node.saves.is_suspended.load(Relaxed), "the server is stopping");
         Ok(())
     };
-    save(node, LATEST, Content::Estate, &check)?;
+    save(node, LATEST, Content::WithNotes, &check)?;
     let is_logged = node.log.outflow().is_none() || Handle::current().block_on(node.log.sync());
     ensure!(
         is_logged,

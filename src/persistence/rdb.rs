@@ -41,7 +41,7 @@ fn keep(node: &NodeHandle) -> Result<()> {
     }
     let has_log = node.log.outflow().is_some();
     let is_synced = has_log && tokio::runtime::Handle::current().block_on(node.log.sync());
-    if is_synced { Ok(()) } else { save(node, LATEST, Content::Estate, &|| Ok(())).map(drop) }
+    if is_synced { Ok(()) } else { save(node, LATEST, Content::WithNotes, &|| Ok(())).map(drop) }
 }
 
 /// Loads a dump into a node that has loaded its own snapshot but not consumed it, if the node is empty and has never

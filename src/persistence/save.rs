@@ -29,8 +29,8 @@ pub(super) type Check<'a> = &'a dyn Fn() -> Result<()>;
 pub(super) enum Content<'a> {
     /// The keys of some slots, with a note.
     Slots(&'a SlotSet, &'a [u8]),
-    /// All that a member has, with its estate as the note.
-    Estate,
+    /// All keys of a member, with its file notes.
+    WithNotes,
 }
 
 /// Saves it under a name in the node's directory. An error of `check` cancels that.
@@ -114,11 +114,11 @@ pub(super) fn write_file(
     // Counted before the end, so that no change passes as saved that is not.
     let changes = node.server.change_count(&store.lock_none(0, now()));
     let copied = node.replication.copied.blocking_lock();
-    let view = reader.end_with(|| node.replication.estate.view());
+    let view = reader.end_with(|| node.replication.file_notes.view());
     drop(copied);
     let note = match content {
         Content::Slots(_, note) => note.to_vec(),
-        Content::Estate => {
+        Content::WithNotes => {
             note::join(&note::pieces(&node.server, &view, Source::Snapshot).context(NO_KEYS)?)
         }
     };

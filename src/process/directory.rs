@@ -36,7 +36,7 @@ pub(super) struct Stored {
     /// `None` outside a cluster.
     pub(super) key: Option<ClusterKey>,
     pub(super) is_alone: bool,
-    /// No other process can hold a lease of this cluster, so the authority need not wait for one to end.
+    /// No other process can hold a lease of this cluster, so the leader need not wait for one to end.
     pub(super) is_private: bool,
 }
 
@@ -285,7 +285,7 @@ fn check_nodes(directory: &str, count: u16, standbys: u16) -> Result<()> {
     Ok(())
 }
 
-/// Returns the highest number of a subdirectory with the final snapshot or the log of an owner, or `last` if that is higher.
+/// Returns the highest number of a subdirectory with the final snapshot or the log of a primary, or `last` if that is higher.
 fn last_saved(directory: &str, prefix: &str, mut last: u16) -> Result<u16> {
     for entry in Path::new(directory).read_dir().into_iter().flatten().flatten() {
         let name = entry.file_name();

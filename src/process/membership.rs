@@ -1,4 +1,4 @@
-//! Makes a member part of its cluster: gives it an identity and an address, and decides whether it is the authority.
+//! Makes a member part of its cluster: gives it an identity and an address, and decides whether it is the leader.
 
 use super::directory::{Stored, open_data};
 use super::layout::CONTROL_PORT_OFFSET;
@@ -41,7 +41,7 @@ impl Membership {
         let data =
             plan.data_dir.as_ref().map(|it| open_data(plan, &planned.within(it))).transpose()?;
         let kind = kind(options, plan, planned.role, data.as_ref())?;
-        if kind == Kind::Authority && data.is_none() && !stored.is_private {
+        if kind == Kind::OnlyVoter && data.is_none() && !stored.is_private {
             let joins = if options.is_authority { "" } else { ", or --join a member of a cluster" };
             bail!(Misuse(format!(
                 "this coordinator would be the leader, which needs a directory for the slot table: give --data-dir \
@@ -115,7 +115,7 @@ fn kind(options: &Options, plan: &Plan, role: Role, data: Option<&DataDir>) -> R
         && !is_voter
         && (options.is_authority || plan.join.is_empty() || has_table()?)
     {
-        return Ok(Kind::Authority);
+        return Ok(Kind::OnlyVoter);
     }
     // Another `--join` moves a member to another cluster, unless it is a voter or shares its process.
     if let Some(data) = data.filter(|_| !is_voter && !plan.preset.has_several_members()) {

@@ -3,7 +3,7 @@
 use super::options::Preset;
 use super::plan::Plan;
 use super::{banner, file, precedence, uniform};
-use crate::cluster::{ClusterHandle, Owner, SLOTS, Table};
+use crate::cluster::{ClusterHandle, Primary, SLOTS, Table};
 use crate::config::Setting;
 use crate::filesystem::deferred;
 use crate::logging::{self, say};
@@ -106,7 +106,7 @@ fn hold_rolling_update(server: &Server, cluster: &Arc<ClusterHandle>) {
 
 fn routes_all_slots(cluster: &ClusterHandle) -> bool {
     let routes = cluster.routes.borrow().clone();
-    (0..SLOTS as u16).all(|slot| matches!(routes.owner(slot), Owner::Node(_)))
+    (0..SLOTS as u16).all(|slot| matches!(routes.primary(slot), Primary::Node(_)))
 }
 
 /// Waits until a server serves all slots, with the keys of the Redis that it replaces. It serves no client before the cluster
@@ -159,7 +159,7 @@ fn has_all_slots(node: &Server) -> bool {
     node.member().is_some_and(|own| own.view().table.members.values().map(|it| it.id).eq([own.id]))
 }
 
-/// Waits until all nodes of `up` are owners or in sync, all slots are served, and none is about to move. What clients
+/// Waits until all nodes of `up` are primaries or in sync, all slots are served, and none is about to move. What clients
 /// store from then on is kept.
 async fn formed(coordinator: &Running, cluster: &ClusterHandle) {
     let nodes = coordinator.server.process.nodes();
@@ -222,17 +222,17 @@ async fn functions_known(coordinator: &Arc<Server>) {
     }
 }
 
-/// Returns whether a node is an owner, a standby in sync, or a standby that no owner needs. After a restart on other
-/// ports, the table has an owner's former address for a moment, and commands could not name the owner by that address.
+/// Returns whether a node is a primary, a standby in sync, or a standby that no primary needs. After a restart on other
+/// ports, the table has a primary's former address for a moment, and commands could not name the primary by that address.
 fn has_its_place(table: &Table, node: &Server) -> bool {
     let Some(cluster) = node.member() else { return true };
     let id = cluster.id;
     let is_spare = || {
         table.is_standby(id, &cluster.address, node.config.number_of(Setting::Standby) != 0)
-            && table.members.values().all(|owner| table.is_protected(owner.id))
+            && table.members.values().all(|primary| table.is_protected(primary.id))
     };
     match table.member(id) {
-        Some(owner) => owner.address == cluster.address,
+        Some(primary) => primary.address == cluster.address,
         None => table.stream_to(id).map_or_else(is_spare, |(_, stream)| stream.is_in_sync),
     }
 }

@@ -1,6 +1,6 @@
 //! Slows down the copying and removal of keys while requests need the CPU.
 //!
-//! At full speed, copying takes a core of the current owner, and almost one of the next owner. If no core is idle,
+//! At full speed, copying takes a core of the current primary, and almost one of the next primary. If no core is idle,
 //! requests wait for theirs until the system interrupts the copying, which takes some milliseconds. So in this case, a
 //! transfer copies in short steps, and pauses after each of them.
 //!
@@ -11,7 +11,7 @@ use crate::stats::Stats;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Duration of a step, and that of the pause after it. Measured on two busy cores with two owners: 300,000 to 900,000
+/// Duration of a step, and that of the pause after it. Measured on two busy cores with two primaries: 300,000 to 900,000
 /// small strings a second in all.
 const STEP: Duration = Duration::from_micros(200);
 const PAUSE: Duration = Duration::from_millis(1);

@@ -3,7 +3,7 @@
 //! Few rounds are in flight at a time (`replication/standby/window.rs`), so rounds grow with the load, and their cost is
 //! shared by more writes. When the walk has ended, output begins to wait for the standby. The next round has all that was
 //! answered without waiting: with it, the standby is in sync. There is no walk if the standby has kept its keys: as the
-//! former owner after a switchover, or after it was dropped.
+//! former primary after a switchover, or after it was dropped.
 
 mod backlog;
 mod frames;
@@ -46,11 +46,11 @@ const LAPSE_CHECK: Duration = Duration::from_millis(100);
 /// How long output counts as lost after its stream: it may stem from earlier requests.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
-/// The id of the hold by which nothing expires at a halted owner, and how long it outlasts the last round.
+/// The id of the hold by which nothing expires at a halted primary, and how long it outlasts the last round.
 const HALT_HOLD: u64 = 1 << 63;
 const HALT_HOLD_MS: u64 = 2000;
 
-/// The changes at a standby since the end of its stream by a switchover: all that the former owner lacks.
+/// The changes at a standby since the end of its stream by a switchover: all that the former primary lacks.
 pub(crate) struct Reversal {
     stream: u64,
     changes: Reader,
@@ -65,7 +65,7 @@ impl Reversal {
     }
 }
 
-/// What the authority must learn. Each is reported at most once.
+/// What the leader must learn. Each is reported at most once.
 #[derive(Debug)]
 pub(crate) enum Report {
     InSync,

@@ -5,19 +5,20 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Standbys {
-    /// The slots whose owner has no standby in sync, and their runs, such as `0-99 200-200`.
+    /// The slots whose primary has no standby in sync, and their runs, such as `0-99 200-200`.
     pub(crate) unprotected_slots: u64,
     pub(crate) unprotected_ranges: String,
     pub(crate) pairs: Vec<Pair>,
-    /// The addresses of standbys that have no owner. Only coordinators know them.
+    /// The addresses of standbys that have no primary. Only coordinators know them.
     pub(crate) spare: Vec<String>,
 }
 
-/// An owner and its standby, by their addresses.
+/// A primary and its standby, by their addresses.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Pair {
-    pub(crate) owner: String,
+    #[serde(rename = "owner")]
+    pub(crate) primary: String,
     pub(crate) slots: u16,
     /// Empty if there is none.
     pub(crate) standby: String,

@@ -33,7 +33,7 @@ pub(crate) struct AwaitedKey {
     pub(crate) waits: u64,
 }
 
-/// A rule of `colocate` that the authority has added by itself.
+/// A rule of `colocate` that the leader has added by itself.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct AutomaticRule {
     pub(crate) prefix: String,

@@ -95,7 +95,7 @@ impl Waits {
 
     fn is_held(&self, session: &Session, found: Found, args: Args<'_>) -> bool {
         let Some(hold) = &self.hold else { return false };
-        // A coordinator subscribes at the next owner before the decision.
+        // A coordinator subscribes at the next primary before the decision.
         let is_exempt =
             session.is_internal() && (!hold.is_frozen || found.row.route == Route::Subscribe);
         let is_under_way = session.queue.as_ref().is_some_and(|queue| queue.is_sent);

@@ -15,7 +15,7 @@ static SHORTAGE: Notify = Notify::const_new();
 /// What a connection is for. The value is how many eighths of the reserve it must leave free.
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose {
-    /// To a node, for one client alone: a lane or a tracking link.
+    /// To a node, for one client alone: a dedicated link or a tracking link.
     Dedicated = 8,
     /// From a client.
     Client = 6,

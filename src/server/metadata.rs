@@ -38,7 +38,7 @@ pub(super) fn is_in_doubt(server: &Server, session: &Session) -> bool {
 fn works_without_keys(found: Found) -> bool {
     let row = found.row;
     matches!(found.outage, Outage::WorksWithoutKeys | Outage::WorksUntilGranted)
-        || row.route == Route::Authority
+        || row.route == Route::Leader
         || row.route == Route::Local
             && row.flags & (flag::LOADING | flag::OPERATES) != 0
             && !row.has(flag::READS_ALL)

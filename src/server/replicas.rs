@@ -112,7 +112,7 @@ pub(crate) async fn count_at_member(node: NodeHandle, is_for_disks: bool) -> Opt
     (standby || is_logging(server)).then_some(Copies { log, standby })
 }
 
-/// Returns whether an owner may have lost writes of which no earlier WAIT has told the client.
+/// Returns whether a primary may have lost writes of which no earlier WAIT has told the client.
 fn may_have_lost(cluster: &ClusterHandle, client: &Client, place: u64) -> bool {
     let since_ms = client.waited_ms.swap(now_us() / 1000, Relaxed);
     // At a coordinator every write takes a place, so a WAIT in the next one asks about the same writes.

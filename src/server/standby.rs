@@ -1,7 +1,7 @@
-//! Receives the stream of an owner. Its connection leaves the worker for a thread of its own.
+//! Receives the stream of a primary. Its connection leaves the worker for a thread of its own.
 //!
 //! Once the store is complete, a round is applied only when all of it has arrived. So whenever the stream ends, the store
-//! has a state that the owner had between two requests.
+//! has a state that the primary had between two requests.
 
 pub(super) mod inlet;
 
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// The store may exceed `maxmemory` by this fraction of it, but at least by `HEADROOM_MIN` bytes: the owner evicts by its
+/// The store may exceed `maxmemory` by this fraction of it, but at least by `HEADROOM_MIN` bytes: the primary evicts by its
 /// own usage, which differs.
 const HEADROOM_PART: u64 = 8;
 const HEADROOM_MIN: u64 = 16 << 20;
@@ -77,7 +77,7 @@ impl Inflow {
             std::thread::Builder::new().name("standby".to_owned()).spawn(move || {
                 let Err(error) = self.run(&node, socket);
                 let is_expected =
-                    server.is_stopping() || is_exiting() || error.is::<inlet::OwnerHasClosed>();
+                    server.is_stopping() || is_exiting() || error.is::<inlet::PrimaryHasClosed>();
                 if node.replication.is_receiving(self.number) && !is_expected {
                     tracing::warn!(
                         stream = self.number,
@@ -127,7 +127,7 @@ struct Standby<'a> {
 }
 
 impl Standby<'_> {
-    /// Keeps what the owner need not send again, and removes the rest. Returns the position, if the copy goes on.
+    /// Keeps what the primary need not send again, and removes the rest. Returns the position, if the copy goes on.
     fn begin(&mut self, inlet: &mut Inlet<'_>) -> Result<Option<Position>> {
         let (node, Inflow { number, reverses, continues, .. }) = (self.node, self.inflow);
         let (mut has_keys, mut kept) = (false, None);
@@ -145,7 +145,7 @@ impl Standby<'_> {
             let delivered = node.replication.delivered.lock().take();
             has_keys = reverses
                 .is_some_and(|stream| delivered == Some((stream, keyspace.stats().changes)));
-            node.replication.estate.follow(has_keys || kept.is_some());
+            node.replication.file_notes.follow(has_keys || kept.is_some());
             if !has_keys && kept.is_none() {
                 keyspace.try_flush(None);
                 node.store.tier.forget_missing();
@@ -200,7 +200,7 @@ impl Standby<'_> {
                 copied.clock_lag = clock_lag.unwrap_or_default();
                 standby.check_room(before, is_in_sync)?;
                 copied.position = is_filled.then_some(at);
-                node.replication.estate.end_round(is_filled);
+                node.replication.file_notes.end_round(is_filled);
                 Ok(())
             })?;
             bytes = 0;
@@ -246,7 +246,7 @@ impl Standby<'_> {
         copied.complete = None;
         let changed = change(self, &mut copied);
         if changed.is_err() {
-            node.replication.estate.end_round(false);
+            node.replication.file_notes.end_round(false);
         }
         self.pulse.rest();
         ensure!(node.replication.is_receiving(number), inlet::CLOSED);
@@ -261,7 +261,7 @@ impl Standby<'_> {
             return Ok(());
         }
         let (&kind, note) = content.split_first().ok_or(Damaged)?;
-        self.node.replication.estate.receive(kind, note);
+        self.node.replication.file_notes.receive(kind, note);
         self.needs_sync |= kind == Kind::Sync as u8;
         if kind == Kind::Sync as u8 || kind == Kind::Position as u8 {
             return Ok(());
@@ -275,7 +275,7 @@ impl Standby<'_> {
         let headroom = (limit / HEADROOM_PART).max(HEADROOM_MIN);
         self.bytes_max = match limit {
             0 => u64::MAX,
-            // After the limit was lowered, the owner needs a while to evict.
+            // After the limit was lowered, the primary needs a while to evict.
             _ => self.bytes_max.min(used + headroom).max(limit.saturating_add(headroom)),
         };
         self.bytes_max.checked_sub(used)
@@ -288,10 +288,10 @@ impl Standby<'_> {
         let store = &self.node.store;
         let limit = store.budget.limit();
         if limit > 0 {
-            // The owner's clients wait for a standby in sync, so that only makes up for the last round while it can.
+            // The primary's clients wait for a standby in sync, so that only makes up for the last round while it can.
             let is_patient = !is_in_sync || self.room().is_none();
             let bytes = if is_patient { limit } else { limit.max(before) };
-            // With `compression no`, the owner may still have compressed values.
+            // With `compression no`, the primary may still have compressed values.
             if store.budget.used() as u64 / 33 * 32 > limit {
                 self.replay.expect_compressed();
             }

@@ -52,7 +52,7 @@ pub(crate) struct Completions {
     links: Mutex<HashMap<u64, Link>>,
     /// The links with news for the standby.
     listed: Mutex<Vec<Arc<Recorder>>>,
-    /// At a standby: the records of its owner.
+    /// At a standby: the records of its primary.
     inherited: Mutex<HashMap<u64, Records>>,
     swept_ms: Mutex<u64>,
 }
@@ -153,7 +153,7 @@ impl Completions {
         self.inherited.lock().clear();
     }
 
-    /// Answers for the owner's links from now on.
+    /// Answers for the primary's links from now on.
     pub(crate) fn take_over(&self) {
         let mut links = self.links.lock();
         for (id, records) in self.inherited.lock().drain() {

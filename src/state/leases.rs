@@ -32,7 +32,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 /// The names of links that serve a single client contain one of these, in every release.
-pub(crate) const LANE: &str = "lane-";
+pub(crate) const DEDICATED_LINK: &str = "lane-";
 pub(crate) const TRACKING_LINK: &str = "client-";
 /// The name of a node that passes its clients' requests on begins with this.
 pub(crate) const RELAY: &str = "relay-";
@@ -267,7 +267,7 @@ impl Coordinators {
         client: &Arc<Client>,
     ) -> Result<Arc<LeaseGate>, Error> {
         check_name(link)?;
-        let is_dedicated = link.contains(LANE) || link.contains(TRACKING_LINK);
+        let is_dedicated = link.contains(DEDICATED_LINK) || link.contains(TRACKING_LINK);
         if is_dedicated && client.connection_state.is_surplus() {
             return Err(TOO_MANY_CLIENTS);
         }

@@ -132,7 +132,7 @@ impl MetadataHandle {
         self.is_guarded() && !self.is_granted()
     }
 
-    /// Passes an edit to the authority. The result arrives when it holds on all members.
+    /// Passes an edit to the leader. The result arrives when it holds on all members.
     pub(crate) fn submit(&self, edit: Edit) -> oneshot::Receiver<Edited> {
         let (done, result) = oneshot::channel();
         let mut edits = self.edits.lock();

@@ -293,7 +293,7 @@ impl Budget {
         now < self.paused_until.load(Relaxed)
     }
 
-    /// Sets whether no key is evicted, refused or expired in the background. A standby leaves that to its owner.
+    /// Sets whether no key is evicted, refused or expired in the background. A standby leaves that to its primary.
     pub(crate) fn keep_all(&self, keeps_all: bool) {
         self.keeps_all.store(keeps_all, Relaxed);
     }

@@ -1,6 +1,6 @@
 //! `larder import`: fills a node or a cluster from an RDB or append-only file, or from a running Redis or Valkey.
 //!
-//! The importer is a client of a coordinator, so it knows nothing of slots' owners. `state/intake.rs` says what the
+//! The importer is a client of a coordinator, so it knows nothing of slots' primaries. `state/intake.rs` says what the
 //! nodes do for it.
 
 mod across;

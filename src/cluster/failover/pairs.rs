@@ -1,8 +1,8 @@
-//! Owners and their standbys, as tables and heartbeats describe them. The rules are in [`super`].
+//! Primaries and their standbys, as tables and heartbeats describe them. The rules are in [`super`].
 
 use super::tenures::Provenance;
-use crate::cluster::table::annex::{Annex, KeptRole, Pair};
-pub(crate) use crate::cluster::table::annex::{Stream, Takeover};
+use crate::cluster::table::failover_state::{FailoverState, KeptRole, Pair};
+pub(crate) use crate::cluster::table::failover_state::{Stream, Takeover};
 use crate::cluster::table::runs::SlotRuns;
 use crate::cluster::table::{Epoch, Member, NodeId, Slot, Table};
 use crate::slot::SlotSet;
@@ -31,7 +31,7 @@ pub(crate) struct Report {
     pub(crate) yields: Option<u64>,
     /// Slots that it could not hand over, with the epoch in which it lost them. It has their keys.
     pub(crate) kept: Vec<(Range<u16>, Epoch)>,
-    /// The owner whose keys it has as a standby, even if it was dropped.
+    /// The primary whose keys it has as a standby, even if it was dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) follows: Option<NodeId>,
     /// It writes a final snapshot if it has to stop with keys.
@@ -91,21 +91,21 @@ pub(crate) enum Duty {
     Promote { stream: u64 },
 }
 
-/// The state of an owner's lease that its standby needs. The stream carries it, in order with the keys.
+/// The state of a primary's lease that its standby needs. The stream carries it, in order with the keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Heritage {
+pub(crate) struct HeldSlots {
     pub(crate) held: SlotRuns<Epoch>,
     pub(crate) kept: Vec<(Range<u16>, Epoch)>,
 }
 
-impl Default for Heritage {
+impl Default for HeldSlots {
     fn default() -> Self {
-        Heritage { held: SlotRuns::new(0), kept: Vec::new() }
+        HeldSlots { held: SlotRuns::new(0), kept: Vec::new() }
     }
 }
 
-impl Heritage {
-    /// Returns the slots, each with the epoch since which the owner had had it; 0 for others.
+impl HeldSlots {
+    /// Returns the slots, each with the epoch since which the primary had had it; 0 for others.
     pub(crate) fn held(&self) -> &SlotRuns<Epoch> {
         &self.held
     }
@@ -119,13 +119,13 @@ impl Heritage {
 }
 
 impl Pair {
-    /// Records that nobody serves the slots before the owner has confirmed the table of this epoch.
+    /// Records that nobody serves the slots before the primary has confirmed the table of this epoch.
     fn interrupt(&mut self, epoch: Epoch) {
         self.after = std::mem::replace(&mut self.since, epoch);
     }
 }
 
-impl Annex {
+impl FailoverState {
     pub(crate) fn stream(&self, number: u16) -> Option<&Stream> {
         self.pairs.get(&number)?.stream.as_ref()
     }
@@ -133,7 +133,7 @@ impl Annex {
 
 impl Table {
     fn pair(&self, number: u16) -> Option<&Pair> {
-        self.annex.as_ref()?.pairs.get(&number)
+        self.failover_state.as_ref()?.pairs.get(&number)
     }
 
     /// Returns whether any member has or had a standby.
@@ -142,26 +142,26 @@ impl Table {
     }
 
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (u16, &Member, &Pair)> {
-        let pairs = self.annex.iter().flat_map(|annex| &annex.pairs);
+        let pairs = self.failover_state.iter().flat_map(|failover_state| &failover_state.pairs);
         pairs.filter_map(|(number, pair)| Some((*number, self.members.get(number)?, pair)))
     }
 
-    pub(crate) fn pair_of(&self, owner: NodeId) -> Option<&Pair> {
-        self.pairs().find(|(_, member, _)| member.id == owner).map(|(_, _, pair)| pair)
+    pub(crate) fn pair_of(&self, primary: NodeId) -> Option<&Pair> {
+        self.pairs().find(|(_, member, _)| member.id == primary).map(|(_, _, pair)| pair)
     }
 
     /// Returns the stream of the member with this number.
     pub(crate) fn stream(&self, number: u16) -> Option<&Stream> {
-        self.annex.as_ref()?.stream(number)
+        self.failover_state.as_ref()?.stream(number)
     }
 
-    /// Returns all streams, with their owners.
+    /// Returns all streams, with their primaries.
     pub(crate) fn streams(&self) -> impl Iterator<Item = (&Member, &Stream)> {
-        self.pairs().filter_map(|(_, owner, pair)| Some((owner, pair.stream.as_ref()?)))
+        self.pairs().filter_map(|(_, primary, pair)| Some((primary, pair.stream.as_ref()?)))
     }
 
-    pub(crate) fn stream_from(&self, owner: NodeId) -> Option<&Stream> {
-        self.pair_of(owner)?.stream.as_ref()
+    pub(crate) fn stream_from(&self, primary: NodeId) -> Option<&Stream> {
+        self.pair_of(primary)?.stream.as_ref()
     }
 
     pub(crate) fn stream_to(&self, standby: NodeId) -> Option<(&Member, &Stream)> {
@@ -169,18 +169,19 @@ impl Table {
     }
 
     /// Returns whether a member has a standby in sync.
-    pub(crate) fn is_protected(&self, owner: NodeId) -> bool {
-        self.stream_from(owner).is_some_and(|stream| stream.is_in_sync)
+    pub(crate) fn is_protected(&self, primary: NodeId) -> bool {
+        self.stream_from(primary).is_some_and(|stream| stream.is_in_sync)
     }
 
-    /// Returns whether a node is a standby, with an owner or without. `has_flag`: it was started with `--standby`.
+    /// Returns whether a node is a standby, with a primary or without. `has_flag`: it was started with `--standby`.
     pub(crate) fn is_standby(&self, id: NodeId, address: &str, has_flag: bool) -> bool {
-        let is_meant = self.annex.as_ref().map_or(has_flag, |annex| {
-            let by_id = annex.roles.iter().find(|role| role.id == id);
-            let role = by_id.or_else(|| annex.roles.iter().find(|role| role.address == address));
-            // An owner may be back, with another id, before its standby has taken over.
-            let is_in_pair = |(owner, stream): (&Member, &Stream)| {
-                stream.standby.id == id || stream.is_in_sync && owner.address == address
+        let is_meant = self.failover_state.as_ref().map_or(has_flag, |failover_state| {
+            let by_id = failover_state.roles.iter().find(|role| role.id == id);
+            let role =
+                by_id.or_else(|| failover_state.roles.iter().find(|role| role.address == address));
+            // A primary may be back, with another id, before its standby has taken over.
+            let is_in_pair = |(primary, stream): (&Member, &Stream)| {
+                stream.standby.id == id || stream.is_in_sync && primary.address == address
             };
             role.map_or(has_flag, |role| role.is_standby) || self.streams().any(is_in_pair)
         });
@@ -201,25 +202,25 @@ impl Table {
         heirs.min_by_key(|&(epoch, _)| epoch).map(|(_, member)| member).or_else(|| self.member(id))
     }
 
-    /// Returns a slot as clients experience it: a takeover is a move, and during a switchover there is no owner.
+    /// Returns a slot as clients experience it: a takeover is a move, and during a switchover there is no primary.
     pub(crate) fn served(&self, slot: Slot) -> Slot {
-        let Some(pair) = slot.owner.and_then(|number| self.pair(number)) else { return slot };
+        let Some(pair) = slot.primary.and_then(|number| self.pair(number)) else { return slot };
         let is_switching = pair.stream.as_ref().is_some_and(|stream| stream.is_switching);
-        let owner = slot.owner.filter(|_| !is_switching);
+        let primary = slot.primary.filter(|_| !is_switching);
         if pair.since <= slot.since {
-            return Slot { owner, ..slot };
+            return Slot { primary, ..slot };
         }
-        Slot { owner, since: pair.since, after: pair.after.max(slot.since), next: None }
+        Slot { primary, since: pair.since, after: pair.after.max(slot.since), next: None }
     }
 
-    pub(crate) fn annex_mut(&mut self) -> &mut Annex {
-        self.annex.get_or_insert_default()
+    pub(crate) fn failover_state_mut(&mut self) -> &mut FailoverState {
+        self.failover_state.get_or_insert_default()
     }
 
     /// Begins, changes or revokes a member's stream, in this table's epoch.
     pub(crate) fn set_stream(&mut self, number: u16, stream: Option<Stream>) {
         let epoch = self.epoch;
-        let pair = self.annex_mut().pairs.entry(number).or_default();
+        let pair = self.failover_state_mut().pairs.entry(number).or_default();
         let is_switching = |it: &Option<Stream>| it.as_ref().is_some_and(|it| it.is_switching);
         if is_switching(&pair.stream) != is_switching(&stream) {
             pair.interrupt(epoch);
@@ -234,17 +235,17 @@ impl Table {
         let changed =
             changed.filter(|(_, it)| self.pair_of(it.id).is_some_and(|it| it.offered.is_some()));
         for number in changed.map(|(&number, _)| number).collect::<Vec<_>>() {
-            self.annex_mut().pairs.entry(number).or_default().offered = None;
+            self.failover_state_mut().pairs.entry(number).or_default().offered = None;
         }
     }
 
     /// Gives a member's number, and thereby its slots, to a standby that has all of a stream; of none, if that is 0.
     pub(crate) fn promote(&mut self, number: u16, standby: Member, stream: u64, is_planned: bool) {
         let (epoch, offered) = (self.epoch, Some(standby.capacity));
-        let Some(owner) = self.members.get_mut(&number) else { return };
-        let from = owner.id;
-        *owner = Member { capacity: owner.capacity, ..standby };
-        let pair = self.annex_mut().pairs.entry(number).or_default();
+        let Some(primary) = self.members.get_mut(&number) else { return };
+        let from = primary.id;
+        *primary = Member { capacity: primary.capacity, ..standby };
+        let pair = self.failover_state_mut().pairs.entry(number).or_default();
         pair.interrupt(epoch);
         (pair.stream, pair.offered) = (None, offered);
         pair.takeovers.push(Takeover { from, epoch, stream, is_planned });
@@ -255,7 +256,7 @@ impl Table {
 
     /// Remembers whether a node is a standby. With `None`, its flag decides.
     pub(crate) fn keep_role(&mut self, Member { id, address, .. }: &Member, role: Option<bool>) {
-        let mut roles = std::mem::take(&mut self.annex_mut().roles);
+        let mut roles = std::mem::take(&mut self.failover_state_mut().roles);
         roles.retain(|role| role.id != *id && role.address != *address);
         roles.extend(role.map(|is_standby| KeptRole {
             id: *id,
@@ -273,15 +274,15 @@ impl Table {
         let surplus =
             roles.iter().filter(|role| is_absent(role)).count().saturating_sub(ABSENT_ROLES_MAX);
         roles.extract_if(.., |role| is_absent(role)).take(surplus).for_each(drop);
-        self.annex_mut().roles = roles;
+        self.failover_state_mut().roles = roles;
     }
 
     /// Removes a member, and releases its standby.
     pub(crate) fn dismiss(&mut self, number: u16) {
         self.members.remove(&number);
-        if let Some(annex) = &mut self.annex {
-            annex.pairs.remove(&number);
-            annex.tenures.remove(&number);
+        if let Some(failover_state) = &mut self.failover_state {
+            failover_state.pairs.remove(&number);
+            failover_state.tenures.remove(&number);
         }
     }
 }

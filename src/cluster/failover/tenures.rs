@@ -2,8 +2,8 @@
 //!
 //! Tables have tenures from feature level 2 on.
 
-use crate::cluster::table::annex::Gap;
-pub(crate) use crate::cluster::table::annex::Tenure;
+use crate::cluster::table::failover_state::Gap;
+pub(crate) use crate::cluster::table::failover_state::Tenure;
 use crate::cluster::table::{ClusterId, Epoch, NodeId, Slot, Table};
 use crate::slot::SlotSet;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub(crate) enum Source {
 pub(crate) struct Provenance {
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) node: NodeId,
-    /// The epoch that began the owner's tenure, or the standby's stream.
+    /// The epoch that began the primary's tenure, or the standby's stream.
     pub(crate) basis: Epoch,
     /// The process that wrote the keys, and those that have loaded them since and served nothing.
     pub(crate) incarnations: Vec<u64>,
@@ -97,13 +97,13 @@ impl Provenance {
     /// Explains why it is not loaded.
     pub(crate) fn why_void(&self, table: &Table, node: NodeId) -> &'static str {
         let why = why_void((self.cluster, self.node), table, node);
-        let is_owner = table.number(node) == Some(self.lineage.0);
-        let is_alone = is_owner && !table.is_protected(node);
+        let is_primary = table.number(node) == Some(self.lineage.0);
+        let has_no_standby = is_primary && !table.is_protected(node);
         match self.successor(table, node) {
-            Some(_) if is_alone && self.source != Source::Final => {
+            Some(_) if has_no_standby && self.source != Source::Final => {
                 "it may lack the last writes, and `recovery` is not `latest`"
             }
-            Some(tenure) if !is_owner && !tenure.gap.is_some_and(|gap| self.is_in(gap)) => KEPT,
+            Some(tenure) if !is_primary && !tenure.gap.is_some_and(|gap| self.is_in(gap)) => KEPT,
             None if why == SERVED => "the cluster has served its slots since, without these keys",
             _ => why,
         }
@@ -134,17 +134,19 @@ impl Tenure {
 
 impl Table {
     pub(crate) fn has_tenures(&self) -> bool {
-        self.annex.as_ref().is_some_and(|annex| !annex.tenures.is_empty())
+        self.failover_state
+            .as_ref()
+            .is_some_and(|failover_state| !failover_state.tenures.is_empty())
     }
 
-    /// Returns whether slots go back to their owner if their handover fails.
+    /// Returns whether slots go back to their primary if their handover fails.
     pub(crate) fn gives_back(&self) -> bool {
         self.has_tenures() || self.has_pairs()
     }
 
     /// Returns whether a process was admitted after its member had got slots.
     pub(crate) fn has_readmitted(&self) -> bool {
-        let tenure = |slot: Slot| self.tenure_at(slot.owner?);
+        let tenure = |slot: Slot| self.tenure_at(slot.primary?);
         self.slots.iter().any(|(_, slot)| tenure(slot).is_some_and(|it| it.since > slot.since))
     }
 
@@ -158,7 +160,7 @@ impl Table {
     }
 
     pub(crate) fn tenure_at(&self, number: u16) -> Option<Tenure> {
-        self.annex.as_ref()?.tenures.get(&number).copied()
+        self.failover_state.as_ref()?.tenures.get(&number).copied()
     }
 
     /// Admits a process as a member, in this table's epoch. It has a directory or not, and a log or not.
@@ -171,16 +173,16 @@ impl Table {
         let (since, last) = (self.epoch, self.tenure_at(number).filter(|_| heir_of > 0));
         let (origin, gap) = last.map_or((since, None), |it| (it.origin, it.gap));
         let tenure = Tenure { incarnation, since, heir_of, saves, logs, origin, gap };
-        self.annex_mut().tenures.insert(number, tenure);
+        self.failover_state_mut().tenures.insert(number, tenure);
     }
 
-    /// Returns the slots between two owners, with the number of the member that had them.
+    /// Returns the slots between two primaries, with the number of the member that had them.
     pub(crate) fn givers(&self) -> &[(Range<u16>, u16)] {
-        self.annex.as_ref().map_or(&[], |annex| &annex.givers)
+        self.failover_state.as_ref().map_or(&[], |failover_state| &failover_state.givers)
     }
 
-    /// Returns the slots whose handover is suspended: their last owner is `down`, and has no standby that can take over.
-    /// Such a handover ends only when that owner returns or is given up, which may never happen.
+    /// Returns the slots whose handover is suspended: their last primary is `down`, and has no standby that can take over.
+    /// Such a handover ends only when that primary returns or is given up, which may never happen.
     pub(crate) fn suspended_slots(&self, down: &[NodeId]) -> SlotSet {
         let mut slots = SlotSet::default();
         for (run, number) in self.givers() {
@@ -196,15 +198,15 @@ impl Table {
     /// Records the [givers](Self::givers) for the table that follows `last`.
     pub(crate) fn note_givers(&mut self, last: &Table) {
         let mut givers = Vec::new();
-        for (run, _) in self.slots.iter().filter(|(_, slot)| slot.owner.is_none()) {
+        for (run, _) in self.slots.iter().filter(|(_, slot)| slot.primary.is_none()) {
             let taken = last.slots.within(run.clone());
-            givers.extend(taken.filter_map(|(slots, was)| Some((slots, was.owner?))));
+            givers.extend(taken.filter_map(|(slots, was)| Some((slots, was.primary?))));
             let earlier = last.givers().iter();
             givers.extend(
                 earlier.map(|(its, by)| (its.start.max(run.start)..its.end.min(run.end), *by)),
             );
         }
         givers.retain(|(slots, by)| !slots.is_empty() && self.members.contains_key(by));
-        self.annex_mut().givers = givers;
+        self.failover_state_mut().givers = givers;
     }
 }

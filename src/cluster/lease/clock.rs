@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 /// While pauses are skipped, a reading looks for one at most this often.
 const CHECK_MS: u64 = 50;
-/// This much of a gap between two readings counts. An idle authority reads the clock more often.
+/// This much of a gap between two readings counts. An idle leader reads the clock more often.
 const GAP_MAX_MS: u64 = 300;
 const NEVER: u64 = u64::MAX;
 

@@ -1,8 +1,8 @@
-//! A node's part in a pair, as the owner or as the standby.
+//! A node's part in a pair, as the primary or as the standby.
 
 use super::super::table::{Epoch, Member, Table};
 use super::{Action, Lease};
-use crate::cluster::failover::pairs::{Duty, Heritage, Report, Stream};
+use crate::cluster::failover::pairs::{Duty, HeldSlots, Report, Stream};
 use crate::cluster::table::runs::SlotRuns;
 use crate::slot::SlotSet;
 use std::ops::Range;
@@ -29,9 +29,9 @@ impl Lease {
             Duty::Promote { stream }
         } else if let Some(stream) = self.sent() {
             Duty::Send { stream: stream.number, to: stream.standby.clone() }
-        } else if let Some((owner, stream)) = received {
+        } else if let Some((primary, stream)) = received {
             // A change of its memory must not look like another duty, which would begin by removing all keys.
-            Duty::Receive { stream: stream.number, from: Member { capacity: 0, ..owner.clone() } }
+            Duty::Receive { stream: stream.number, from: Member { capacity: 0, ..primary.clone() } }
         } else if self.table.number(self.identity.id).is_some() {
             Duty::Serve
         } else {
@@ -54,7 +54,7 @@ impl Lease {
         self.heartbeat_soon(now_ms)
     }
 
-    /// Reports a stall once a heartbeat that was sent after it is answered. An owner that can send but not receive would
+    /// Reports a stall once a heartbeat that was sent after it is answered. A primary that can send but not receive would
     /// otherwise have the standby dropped that is about to replace it.
     pub(super) fn report_stall(&mut self, now_ms: u64, sent_ms: u64) -> Vec<Action> {
         let Some((stream, _)) = self.stall.filter(|&(_, since_ms)| sent_ms >= since_ms) else {
@@ -85,8 +85,8 @@ impl Lease {
     }
 
     /// Returns the state for the standby. It changes in [`Lease::settled`] and [`Lease::handed_over`].
-    pub(crate) fn heritage(&self) -> Heritage {
-        Heritage { held: self.held.clone(), kept: self.report.kept.clone() }
+    pub(crate) fn held_slots(&self) -> HeldSlots {
+        HeldSlots { held: self.held.clone(), kept: self.report.kept.clone() }
     }
 
     /// Reports the end of [`Action::HandOver`]. The node has given itself tickets for the `failed` slots, and asks for
@@ -100,20 +100,20 @@ impl Lease {
         }
     }
 
-    /// Goes on where the owner was at the end of the stream.
-    pub(crate) fn promote(&mut self, now_ms: u64, heritage: Heritage) -> Vec<Action> {
+    /// Goes on where the primary was at the end of the stream.
+    pub(crate) fn promote(&mut self, now_ms: u64, held_slots: HeldSlots) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.promotion.take().is_none() {
             return actions;
         }
-        if heritage.slots().is_empty() && self.rules.lineage {
+        if held_slots.slots().is_empty() && self.rules.lineage {
             // The last process may have been admitted empty, and have ended before it could drop its outdated tickets.
             self.readmitted = self.table.tenure_of(self.identity.id).map_or(0, |it| it.origin);
         }
-        (self.held, self.report.kept) = (heritage.held, heritage.kept);
+        (self.held, self.report.kept) = (held_slots.held, held_slots.kept);
         self.publish(self.fence.until_ms(), &mut actions);
         let mut taken = Vec::new();
-        for (run, slot) in self.table.slots.iter().filter(|(_, slot)| slot.owner.is_none()) {
+        for (run, slot) in self.table.slots.iter().filter(|(_, slot)| slot.primary.is_none()) {
             let own = self.held.within(run).filter(|&(_, held)| held > 0 && held == slot.after);
             taken.extend(own.map(|(run, _)| (run, slot.since)));
         }
@@ -128,7 +128,7 @@ impl Lease {
     /// Returns the stream that this process has to send.
     pub(super) fn sent(&self) -> Option<&Stream> {
         let stream = self.table.stream_from(self.identity.id)?;
-        (stream.owner_incarnation == self.identity.incarnation).then_some(stream)
+        (stream.primary_incarnation == self.identity.incarnation).then_some(stream)
     }
 
     /// Notices that a new table has promoted or replaced this node, which had another duty under the `last` one.

@@ -65,14 +65,14 @@ impl Lease {
         self.report.copy = copy.map(|copy| Provenance { source: Source::Memory, ..copy });
     }
 
-    /// Records whether the authority wants the file even if it is not exact. This comes with each grant.
+    /// Records whether the leader wants the file even if it is not exact. This comes with each grant.
     pub(crate) fn set_wanted(&mut self, is_wanted: bool) {
         self.is_file_wanted = is_wanted;
     }
 
     /// Records whose keys the node has as a standby.
-    pub(crate) fn set_followed(&mut self, owner: Option<NodeId>) {
-        self.report.follows = owner;
+    pub(crate) fn set_followed(&mut self, primary: Option<NodeId>) {
+        self.report.follows = primary;
     }
 
     /// Returns what a final snapshot of this process would be, apart from the time in its position. `None` if no table
@@ -82,11 +82,11 @@ impl Lease {
         if self.report.provenance.is_some() {
             return self.brought().filter(|_| self.report.is_loaded);
         }
-        let (owner, basis, is_copy) = match self.duty() {
+        let (primary, basis, is_copy) = match self.duty() {
             Duty::Receive { stream, from } => (from.id, stream, true),
             _ => (node, self.basis, false),
         };
-        let (number, tenure) = self.table.number(owner).zip(self.table.tenure_of(owner))?;
+        let (number, tenure) = self.table.number(primary).zip(self.table.tenure_of(primary))?;
         Some(Provenance {
             cluster: self.table.cluster,
             node,

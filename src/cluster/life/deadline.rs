@@ -1,7 +1,7 @@
 //! Decides when a leaving node must stop, even if other nodes have not taken over all of its slots.
 
 /// Unless `drain-timeout` sets a limit, the remaining slots move without their keys after this long without progress. It
-/// suffices to find out that a next owner does not reply, and to turn to another one.
+/// suffices to find out that a next primary does not reply, and to turn to another one.
 const STALL_MS: u64 = 40_000;
 /// Time for the remaining slots to move.
 const LEAVE_MS: u64 = 5000;

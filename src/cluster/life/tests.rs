@@ -6,19 +6,19 @@ use crate::cluster::{Grant, Identity, Member, NodeId, SLOTS, Table};
 
 const ROOMY: Outlook = Outlook { keeps_majority: true, expects_standby: false, has_room: true };
 
-/// Returns the lease of an owner, with a standby that is in sync or not, or without one.
-fn owner(is_in_sync: Option<bool>) -> Lease {
+/// Returns the lease of a primary, with a standby that is in sync or not, or without one.
+fn primary(is_in_sync: Option<bool>) -> Lease {
     let member = |it: u8| Member { id: NodeId([it; 20]), address: format!("h:{it}"), capacity: 1 };
     let mut table = Table { epoch: 1, ..Table::default() };
     table.members.extend([(0, member(0)), (1, member(1))]);
-    table.set_owner(0..SLOTS as u16, Some(0));
+    table.set_primary(0..SLOTS as u16, Some(0));
     table.begin_tenure(0, (1, true, true), 0);
     let stream = |is_in_sync| Stream {
         number: 1,
         standby: member(2),
         is_in_sync,
         is_switching: false,
-        owner_incarnation: 1,
+        primary_incarnation: 1,
         standby_incarnation: 1,
         standby_saves: true,
         standby_logs: true,
@@ -87,7 +87,7 @@ fn a_server_takes_the_first_way_that_keeps_all_keys() {
         (None, Facts { saves: false, ..signalled(Some(full)) }, vec![HandOver]),
         (None, signalled(None), vec![HandOver]),
     ] {
-        assert_eq!(commands(&mut stopping(), &mut owner(standby), facts), expected, "{facts:?}");
+        assert_eq!(commands(&mut stopping(), &mut primary(standby), facts), expected, "{facts:?}");
     }
 }
 
@@ -95,7 +95,7 @@ fn a_server_takes_the_first_way_that_keeps_all_keys() {
 fn a_standby_that_does_not_come_is_awaited_until_the_drain_timeout() {
     let outlook = Outlook { expects_standby: true, has_room: false, ..ROOMY };
     let at = |now_ms| Facts { now_ms, drain_s: 1, ..signalled(Some(outlook)) };
-    let (mut life, mut lease) = (stopping(), owner(None));
+    let (mut life, mut lease) = (stopping(), primary(None));
     assert_eq!(commands(&mut life, &mut lease, at(0)), [Command::AwaitStandby]);
     assert_eq!(commands(&mut life, &mut lease, at(999)), []);
     assert_eq!(commands(&mut life, &mut lease, at(1000))[0], Command::Commit(Cause::NoRoom));
@@ -104,7 +104,7 @@ fn a_standby_that_does_not_come_is_awaited_until_the_drain_timeout() {
 #[test]
 fn a_node_whose_save_fails_serves_again() {
     let facts = Facts { is_quiet: true, ..signalled(Some(Outlook::default())) };
-    let (mut life, mut lease) = (stopping(), owner(None));
+    let (mut life, mut lease) = (stopping(), primary(None));
     assert_eq!(commands(&mut life, &mut lease, facts).pop(), Some(Command::Save));
     assert!(!life.is_over(&lease, &Facts { is_closing: true, ..facts }));
     let error = Some("the disk is full".to_owned());
@@ -119,7 +119,7 @@ fn a_node_whose_save_fails_serves_again() {
 #[test]
 fn a_node_that_has_left_saves_nothing() {
     let facts = Facts { is_ending: false, ..signalled(Some(Outlook::default())) };
-    let (mut life, mut lease) = (Life::default(), owner(Some(true)));
+    let (mut life, mut lease) = (Life::default(), primary(Some(true)));
     life.leave(0);
     assert_eq!(commands(&mut life, &mut lease, facts), [Command::HandOver]);
     assert!(!life.forbids_eviction(&lease, &facts));

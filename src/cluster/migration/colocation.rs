@@ -1,11 +1,11 @@
 //! How the rules of `colocate` change while their keys are in use. A node keeps exactly the keys whose slots it owns under
-//! the stored rules, so storing other rules is the only commit point. Before it, the authority takes a [`Proposal`]
+//! the stored rules, so storing other rules is the only commit point. Before it, the leader takes a [`Proposal`]
 //! through three stages, each when all members have agreed to the last one:
 //!
 //! 1. *search*: nodes find the keys whose slots would change, and serve as before.
 //! 2. *drain*: requests of clients that concern these keys are held back, and those in flight end. Coordinators subscribe
 //!    to such channels at their next nodes too.
-//! 3. *copy*: nodes execute nothing that concerns these keys, and copy them to their next owners. There they are in
+//! 3. *copy*: nodes execute nothing that concerns these keys, and copy them to their next primaries. There they are in
 //!    foreign slots, and so hidden. A node agrees when those have them as safely as their own keys.
 //!
 //! Any doubt drops the proposal, and so does another slot table. From the second stage until a process has acted on the
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 
 /// The name of the setting.
 pub(crate) const NAME: &str = "colocate";
-/// For how long the authority waits for a member that says nothing: during the search, and in later stages.
+/// For how long the leader waits for a member that says nothing: during the search, and in later stages.
 pub(crate) const SEARCH_MS: u64 = 7000;
 pub(crate) const HALT_MS: u64 = 1000;
 
@@ -87,7 +87,7 @@ pub(crate) struct Survey {
     pub(crate) gathered: BTreeMap<String, Bulk>,
     /// Its `maxmemory`; 0 is none.
     pub(crate) bytes_max: u64,
-    /// The affected keys that its search has found, by the member number of their next owner.
+    /// The affected keys that its search has found, by the member number of their next primary.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) found: Vec<(u16, Bulk)>,
     /// How much memory further keys may take, during a search; `None` if it has no limit, or evicts anyway.

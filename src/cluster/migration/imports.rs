@@ -1,20 +1,20 @@
 //! Slots whose keys other nodes copy to this node, because it will own them next.
 //!
 //! ```text
-//!   current owner                                        next owner
+//!   current primary                                        next primary
 //!     LARDER IMPORT first last ...     --------------->  removes its older keys of these slots, then accepts
 //!     LARDER JOURNAL ...               --------------->  writes to them, from this connection only
 //!     (stops serving the slots)
 //!     LARDER IMPORTED epoch first last --------------->  the copy is complete; table `epoch` took the slots
 //! ```
 //!
-//! FLUSHDB and SWAPDB also run on this node, earlier or later than on the current owner. The owner therefore asks with
+//! FLUSHDB and SWAPDB also run on this node, earlier or later than on the current primary. The primary therefore asks with
 //! LARDER FLUSHED which databases have lost copied keys, has the rest of their copies removed (LARDER RENEW), and
 //! copies them again.
 //!
-//! If this node has no memory for some keys, the owner finally reports their number with LARDER LOST.
+//! If this node has no memory for some keys, the primary finally reports their number with LARDER LOST.
 //!
-//! When a table assigns the slots to this node, the node keeps the copied keys only if their last owner lost them in
+//! When a table assigns the slots to this node, the node keeps the copied keys only if their last primary lost them in
 //! the epoch that LARDER IMPORTED named: then nobody can have changed the keys since. Otherwise it removes them, like
 //! the keys of all slots that are not complete.
 
@@ -29,12 +29,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The slots that are being copied to this node, and those whose copy is complete.
 pub(crate) struct Imports(Mutex<State>);
 
-/// Databases whose copies differ from the data of their owner, as bit sets of the first 16.
+/// Databases whose copies differ from the data of their primary, as bit sets of the first 16.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outdated {
     /// Their keys must be copied again.
     pub(crate) missing: u16,
-    /// They were flushed after the owner had lost their slots: the copied keys must be removed.
+    /// They were flushed after the primary had lost their slots: the copied keys must be removed.
     pub(crate) flushed: u16,
 }
 
@@ -66,7 +66,7 @@ struct State {
     /// By connection: the databases that it copies.
     databases: BTreeMap<u64, Databases>,
     /// For each flushed database, the highest epoch of a table by which a flush was routed here. Also concerns
-    /// connections that begin later: the owner may execute the same flush after they have copied its keys.
+    /// connections that begin later: the primary may execute the same flush after they have copied its keys.
     flushes: BTreeMap<u8, Epoch>,
     /// By connection: the member that opened it.
     members: BTreeMap<u64, String>,
@@ -76,7 +76,7 @@ struct State {
     lost: u64,
     /// The number of keys that were evicted to make room for copies.
     evicted: u64,
-    /// For each complete slot, the epoch in which its owner lost it; 0 for all others.
+    /// For each complete slot, the epoch in which its primary lost it; 0 for all others.
     complete: SlotRuns<Epoch>,
     /// What the standby knows of them.
     told: Option<SlotRuns<Epoch>>,
@@ -146,8 +146,8 @@ impl Imports {
         open
     }
 
-    /// Marks slots as complete: the connection has copied all keys that their owner had when it lost them, in this
-    /// epoch. The owner may repeat this on another connection, if it has not received the reply.
+    /// Marks slots as complete: the connection has copied all keys that their primary had when it lost them, in this
+    /// epoch. The primary may repeat this on another connection, if it has not received the reply.
     ///
     /// # Errors
     /// The connection is not copying these slots, or databases were flushed or swapped here.
@@ -190,7 +190,7 @@ impl Imports {
         self.state().complete.clone()
     }
 
-    /// Replaces the tickets, as a standby does with those of its owner.
+    /// Replaces the tickets, as a standby does with those of its primary.
     pub(crate) fn restore(&self, tickets: SlotRuns<Epoch>) {
         self.state().complete = tickets;
     }
@@ -292,7 +292,7 @@ impl Imports {
         state.open.append(&mut admitted);
     }
 
-    /// Ends the copying of slots that a table has assigned to this node. `taken` is the epoch in which their last owner
+    /// Ends the copying of slots that a table has assigned to this node. `taken` is the epoch in which their last primary
     /// lost them. Returns the slots whose keys must be removed. Complete slots remain recorded until
     /// [`Imports::settle`], because another table may take them before the node has served them.
     pub(crate) fn close(&self, slots: Range<u16>, taken: Epoch) -> SlotSet {
@@ -341,8 +341,8 @@ impl Imports {
         state.databases.retain(|&client, _| is_there(client));
         state.members.retain(|&client, _| is_there(client));
         let is_over = |epoch: Epoch, slot: Slot| {
-            let comes_here = slot.owner.is_some() && slot.owner == own && slot.after == epoch;
-            let is_open = slot.owner.is_none() && slot.since == epoch;
+            let comes_here = slot.primary.is_some() && slot.primary == own && slot.after == epoch;
+            let is_open = slot.primary.is_none() && slot.since == epoch;
             table.epoch >= epoch && !comes_here && !is_open
         };
         for (run, epoch) in state.complete.iter().filter(|&(_, epoch)| epoch > 0) {
@@ -396,8 +396,8 @@ impl State {
         all
     }
 
-    /// Returns the databases in which a connection's copies differ from the owner's data at the time when table `taken`
-    /// took the slots from it. A flush that was routed by an older table had reached the owner before.
+    /// Returns the databases in which a connection's copies differ from the primary's data at the time when table `taken`
+    /// took the slots from it. A flush that was routed by an older table had reached the primary before.
     fn outdated(&self, client: u64, taken: Epoch) -> [DbSet; 2] {
         let Some(databases) = self.databases.get(&client) else { return [0; 2] };
         let later = self.flushes.iter().filter(|&(_, &epoch)| epoch >= taken);

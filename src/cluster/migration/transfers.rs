@@ -5,7 +5,7 @@ use crate::cluster::table::NodeId;
 use crate::slot::{SLOTS, SlotSet};
 use serde::{Deserialize, Serialize};
 
-/// The transfers of a node. The authority plans by them, but no safety rule depends on them.
+/// The transfers of a node. The leader plans by them, but no safety rule depends on them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Transfers {
@@ -38,10 +38,10 @@ pub(crate) fn slots_of<'a>(moves: impl IntoIterator<Item = &'a Move>) -> SlotSet
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LostKeys {
-    /// Those that it has not copied in time. The authority counts them for the metrics: the node may be gone before the
+    /// Those that it has not copied in time. The leader counts them for the metrics: the node may be gone before the
     /// next scrape.
     pub(crate) uncopied: u64,
-    /// Those that did not fit. Their next owners count them.
+    /// Those that did not fit. Their next primaries count them.
     pub(crate) refused: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The messages between members and the authority, except for the one that announces news. Messages may be lost,
+//! The messages between members and the leader, except for the one that announces news. Messages may be lost,
 //! duplicated, delayed or reordered.
 
 use crate::cluster::table::{Epoch, Member, NodeId, Update};
@@ -46,7 +46,7 @@ pub(crate) struct Heartbeat {
     #[serde(default)]
     pub(crate) lease_ms: u64,
     /// A node's progress with [`Grant::moves`]. `None` if it does not copy keys: its slots start empty at their next
-    /// owners.
+    /// primaries.
     #[serde(default)]
     pub(crate) copied: Option<Box<Copied>>,
     /// The log of a coordinator that can be a voter.
@@ -74,10 +74,10 @@ impl Heartbeat {
     }
 }
 
-/// A node's progress in copying keys to the next owners of its slots.
+/// A node's progress in copying keys to the next primaries of its slots.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Copied {
-    /// Slots whose next owner has all keys, except for the latest changes.
+    /// Slots whose next primary has all keys, except for the latest changes.
     pub(crate) slots: Vec<Move>,
     /// Increases while copying makes progress.
     pub(crate) steps: u64,
@@ -104,11 +104,11 @@ impl Copied {
 pub(crate) struct Move {
     /// The slots.
     pub(crate) slots: Range<u16>,
-    /// Their next owner.
+    /// Their next primary.
     pub(crate) to: NodeId,
 }
 
-/// The authority's answer to a heartbeat.
+/// The leader's answer to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Grant {
     /// The incarnation that sent the heartbeat.
@@ -126,7 +126,7 @@ pub(crate) struct Grant {
     pub(crate) down: Vec<NodeId>,
     /// The member, which asked to leave, may do so.
     pub(crate) left: bool,
-    /// Slots that the node will lose soon. It should copy their keys to the next owners.
+    /// Slots that the node will lose soon. It should copy their keys to the next primaries.
     #[serde(default)]
     pub(crate) moves: Vec<Move>,
 }

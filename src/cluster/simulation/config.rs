@@ -44,7 +44,7 @@ pub(super) struct Config {
     pub(super) recheck: bool,
     /// Rule of the node's driver: keep copied keys only if nobody else has owned the slot since the copy was completed.
     pub(super) ticket: bool,
-    /// Rule of the authority's driver: a table is on disk before it takes effect.
+    /// Rule of the leader's driver: a table is on disk before it takes effect.
     pub(super) durable: bool,
     /// Rule of the node's driver: it stops serving before it writes its final snapshot.
     pub(super) seal: bool,
@@ -66,8 +66,8 @@ pub(super) struct Logs {
     pub(super) source: Option<Source>,
     /// Each change is synced at once.
     pub(super) always: bool,
-    /// Owners sync only when they must.
-    pub(super) are_owners_lazy: bool,
+    /// Primaries sync only when they must.
+    pub(super) are_primaries_lazy: bool,
     pub(super) recovery: Recovery,
     /// Rule of the node's driver: so is each change of its slots.
     pub(super) sync: bool,
@@ -77,7 +77,7 @@ impl Logs {
     pub(super) const NONE: Logs = Logs {
         source: None,
         always: false,
-        are_owners_lazy: false,
+        are_primaries_lazy: false,
         recovery: Recovery::Auto,
         sync: true,
     };

@@ -1,8 +1,8 @@
-//! A coordinator's process with its clients. One of them contains the authority.
+//! A coordinator's process with its clients. One of them contains the leader.
 
 use super::super::{
-    Authority, AuthorityAction, Epoch, FileAuthority, Follower, Heartbeat, Identity, Retry, Role,
-    Route, Slot, Table, TableAuthority,
+    Controller, Epoch, FileController, Follower, Heartbeat, Identity, Leader, LeaderAction, Retry,
+    Role, Route, Slot, Table,
 };
 use super::Message;
 use super::history::{Kind, Op, Outcome};
@@ -25,7 +25,7 @@ struct Pending {
 
 pub(super) struct Coordinator {
     pub(super) follower: Follower,
-    pub(super) authority: Option<Authority<FileAuthority>>,
+    pub(super) leader: Option<Leader<FileController>>,
     /// The process at the other end of the link to each host.
     pub(super) links: BTreeMap<usize, usize>,
     pending: BTreeMap<usize, Pending>,
@@ -35,10 +35,10 @@ impl Coordinator {
     pub(super) fn new(
         identity: Identity,
         now_ms: u64,
-        authority: Option<Authority<FileAuthority>>,
+        leader: Option<Leader<FileController>>,
     ) -> Self {
         let follower = Follower::new(identity, now_ms);
-        Coordinator { follower, authority, links: BTreeMap::new(), pending: BTreeMap::new() }
+        Coordinator { follower, leader, links: BTreeMap::new(), pending: BTreeMap::new() }
     }
 }
 
@@ -50,24 +50,24 @@ impl World {
     pub(super) fn coordinate(&mut self, process: usize) {
         let now_ms = self.local_ms(process);
         if let Some(heartbeat) = self.coordinator(process).follower.tick(now_ms) {
-            self.send_to_authority(process, heartbeat);
+            self.send_to_leader(process, heartbeat);
         }
-        self.with_authority(process, |authority, now_ms| authority.tick(now_ms));
-        let authority = self.coordinator(process).authority.as_ref();
-        for (id, _) in authority.map(|authority| authority.suspects(now_ms)).unwrap_or_default() {
+        self.with_leader(process, |leader, now_ms| leader.tick(now_ms));
+        let leader = self.coordinator(process).leader.as_ref();
+        for (id, _) in leader.map(|leader| leader.suspects(now_ms)).unwrap_or_default() {
             self.after(self.config.hop_us, Event::Probed { process, host: self.host(id) });
         }
     }
 
-    /// Tells the authority whether a host refuses connections.
+    /// Tells the leader whether a host refuses connections.
     pub(super) fn probed(&mut self, process: usize, host: usize) {
         let is_cut = |between| self.cuts.get(&between).is_some_and(|&until| until > self.now);
         let id = self.id(host);
         let refuses = self.processes_of(id).is_empty() && !is_cut((0, host)) && !is_cut((host, 0));
-        self.with_authority(process, |authority, now_ms| authority.probed(now_ms, id, refuses));
+        self.with_leader(process, |leader, now_ms| leader.probed(now_ms, id, refuses));
     }
 
-    fn send_to_authority(&mut self, process: usize, heartbeat: Heartbeat) {
+    fn send_to_leader(&mut self, process: usize, heartbeat: Heartbeat) {
         if let Some(head) = self.current[0] {
             self.send(
                 process,
@@ -77,18 +77,18 @@ impl World {
         }
     }
 
-    /// Calls the authority, if this process has it, and executes the resulting actions.
-    pub(super) fn with_authority(
+    /// Calls the leader, if this process has it, and executes the resulting actions.
+    pub(super) fn with_leader(
         &mut self,
         process: usize,
-        act: impl FnOnce(&mut Authority<FileAuthority>, u64) -> Vec<AuthorityAction>,
+        act: impl FnOnce(&mut Leader<FileController>, u64) -> Vec<LeaderAction>,
     ) {
         let now_ms = self.local_ms(process);
-        let Some(authority) = &mut self.coordinator(process).authority else { return };
-        let actions = act(authority, now_ms);
-        let unwritten = authority.decider().next_to_write().cloned();
+        let Some(leader) = &mut self.coordinator(process).leader else { return };
+        let actions = act(leader, now_ms);
+        let unwritten = leader.decider().next_to_write().cloned();
         if let Some(next) = &unwritten {
-            let before = authority.decider().table().clone();
+            let before = leader.decider().table().clone();
             self.trace(|| describe(next, &self.slots));
             self.note_losses(&before, next);
             match before.has_tenures() {
@@ -98,23 +98,17 @@ impl World {
         }
         for action in actions {
             let (to, message) = match action {
-                AuthorityAction::Grant(to, grant) => {
+                LeaderAction::Grant(to, grant) => {
                     self.hearing.answered(self.now, self.host(to));
-                    let authority = self.coordinator(process).authority.as_ref();
-                    (
-                        to,
-                        Message::Grant(
-                            grant,
-                            authority.is_some_and(|it| it.wants_copy(to, now_ms)),
-                        ),
-                    )
+                    let leader = self.coordinator(process).leader.as_ref();
+                    (to, Message::Grant(grant, leader.is_some_and(|it| it.wants_copy(to, now_ms))))
                 }
-                AuthorityAction::News(to, epoch) => (to, Message::News(epoch)),
-                AuthorityAction::Refuse(_, _) => {
+                LeaderAction::News(to, epoch) => (to, Message::News(epoch)),
+                LeaderAction::Refuse(_, _) => {
                     self.refused_at = Some(self.now);
                     continue;
                 }
-                AuthorityAction::Paused(_) => continue,
+                LeaderAction::Paused(_) => continue,
             };
             // A replaced process that is still alive has the same identifier, and gets a copy.
             for other in self.processes_of(to) {
@@ -145,12 +139,12 @@ impl World {
 
     /// Reports whether the proposed table is in force.
     fn decide(&mut self, process: usize, is_durable: bool) {
-        self.with_authority(process, |authority, now_ms| {
-            authority.decider().written(is_durable);
-            authority.tick(now_ms)
+        self.with_leader(process, |leader, now_ms| {
+            leader.decider().written(is_durable);
+            leader.tick(now_ms)
         });
-        let head = self.coordinator(process).authority.as_mut();
-        let newest = head.map_or(0, |authority| authority.decider().table().epoch);
+        let head = self.coordinator(process).leader.as_mut();
+        let newest = head.map_or(0, |leader| leader.decider().table().epoch);
         self.newest = self.newest.max(newest);
     }
 
@@ -163,8 +157,8 @@ impl World {
                 if heartbeat.role == Role::Node {
                     follower.heard(now_ms, &heartbeat);
                 }
-                self.with_authority(process, |authority, now_ms| {
-                    authority.heard(now_ms, heartbeat, *report)
+                self.with_leader(process, |leader, now_ms| {
+                    leader.heard(now_ms, heartbeat, *report)
                 });
             }
             Message::Grant(grant, _) => drop(follower.grant(now_ms, &grant)),
@@ -177,7 +171,7 @@ impl World {
         let follower = &mut self.coordinator(process).follower;
         let (heartbeat, next_ms) = (follower.news(now_ms, epoch), follower.next_ms());
         if let Some(heartbeat) = heartbeat {
-            self.send_to_authority(process, heartbeat);
+            self.send_to_leader(process, heartbeat);
         }
         self.wake(process, next_ms);
     }
@@ -192,7 +186,7 @@ impl World {
         let lost: Vec<usize> =
             coordinator.pending.iter().filter(|(_, p)| sent(p)).map(|(&op, _)| op).collect();
         lost.into_iter().for_each(|op| self.answer(process, op, Outcome::Unknown));
-        self.with_authority(process, |authority, now_ms| authority.closed(now_ms, id));
+        self.with_leader(process, |leader, now_ms| leader.closed(now_ms, id));
     }
 
     /// Sends a client's next request.
@@ -228,7 +222,7 @@ impl World {
         self.after(pause, Event::Ask { client });
     }
 
-    /// Sends a request to the owner of its slot, or delays it.
+    /// Sends a request to the primary of its slot, or delays it.
     pub(super) fn route(&mut self, process: usize, op: usize) {
         let (now, slot) = (self.now, self.slots[self.ops[op].key]);
         let Some(pending) = self.coordinator(process).pending.get(&op) else { return };
@@ -281,7 +275,7 @@ impl World {
         let has_waited = pending.begin + WAIT_US <= self.now;
         let (retry, heartbeat) = self.coordinator(process).follower.refused(now_ms, refusal);
         if let Some(heartbeat) = heartbeat {
-            self.send_to_authority(process, heartbeat);
+            self.send_to_leader(process, heartbeat);
         }
         match retry {
             Retry::Again if !has_waited => self.again(process, op),
@@ -317,7 +311,7 @@ impl World {
     }
 }
 
-/// Describes a table by hosts: the members with their tenures and standbys, and the owner of each key.
+/// Describes a table by hosts: the members with their tenures and standbys, and the primary of each key.
 fn describe(table: &Table, slots: &[u16]) -> String {
     let host = |number: Option<u16>| Some(table.members.get(&number?)?.id.0[0]);
     let member = |&number: &u16| {
@@ -325,11 +319,11 @@ fn describe(table: &Table, slots: &[u16]) -> String {
         let stream = table.stream(number).map(|it| (it.standby.id.0[0], it.is_in_sync));
         format!("{:?} {tenure:?} {stream:?}", host(Some(number)))
     };
-    let owner = |&slot: &u16| match table.slots.get(slot) {
-        Slot { owner: None, next, .. } => format!(">{}", host(next).unwrap_or(0)),
-        Slot { owner, .. } => format!("{}", host(owner).unwrap_or(0)),
+    let primary = |&slot: &u16| match table.slots.get(slot) {
+        Slot { primary: None, next, .. } => format!(">{}", host(next).unwrap_or(0)),
+        Slot { primary, .. } => format!("{}", host(primary).unwrap_or(0)),
     };
     let members: Vec<String> = table.members.keys().map(member).collect();
-    let owners: Vec<String> = slots.iter().map(owner).collect();
-    format!("table {}: {}; {}", table.epoch % 1000, members.join(", "), owners.join(" "))
+    let primaries: Vec<String> = slots.iter().map(primary).collect();
+    format!("table {}: {}; {}", table.epoch % 1000, members.join(", "), primaries.join(" "))
 }

@@ -29,13 +29,13 @@ pub(super) enum Fault {
     Twin { host: usize, us: u64 },
     /// Closes the connections of a host.
     Close { host: usize },
-    /// Restarts the authority with an older copy of its file, while a reachable member knows a newer table.
+    /// Restarts the leader with an older copy of its file, while a reachable member knows a newer table.
     RollBack,
     /// Changes the memory that a node offers.
     Resize { host: usize, capacity: u64 },
     /// A node asks to leave, and does so when it may. Then it is started again.
     Leave { host: usize },
-    /// An owner asks to swap roles with its standby.
+    /// A primary asks to swap roles with its standby.
     SwitchOver { host: usize },
     /// After so many steps of moves and takeovers, the node that takes the next one fails for this long.
     Ambush { steps: u8, us: u64 },
@@ -91,7 +91,7 @@ impl World {
             4 | 5 => Fault::Trap { host: node, before: self.rng.bool(), us },
             6 => Fault::Freeze { host: self.rng.usize(0..2), us },
             7..10 => {
-                // A node and the authority do not hear each other, in one direction or both, but others hear both.
+                // A node and the leader do not hear each other, in one direction or both, but others hear both.
                 for (from, to) in [(node, 0), (0, node)] {
                     if self.rng.u8(0..3) > 0 {
                         self.at(time, Event::Fault(Fault::Cut { from, to, us }));
@@ -103,7 +103,7 @@ impl World {
                 Fault::Cut { from: self.rng.usize(0..hosts), to: self.rng.usize(0..hosts), us }
             }
             12 => {
-                // A partition of all hosts. The authority is on one side.
+                // A partition of all hosts. The leader is on one side.
                 let side: Vec<bool> = (0..hosts).map(|_| self.rng.bool()).collect();
                 for from in 0..hosts {
                     for to in (0..hosts).filter(|&to| side[from] != side[to]) {
@@ -140,7 +140,7 @@ impl World {
                 Fault::Freeze { host: node, us }
             }
             23 | 24 => {
-                // The authority is frozen, usually until others close their connections to it.
+                // The leader is frozen, usually until others close their connections to it.
                 let us = self.rng.u64(500_000..6_000_000);
                 let time = 1_600_000 + (time - 1_600_000) / 3;
                 self.at(time, Event::Fault(Fault::Freeze { host: 0, us }));
@@ -156,7 +156,7 @@ impl World {
             }
             _ if self.rng.u8(0..3) == 0 => Fault::Close { host: node },
             _ => {
-                // The authority ends right after it has moved a frozen node's slots. When it restarts, all members that
+                // The leader ends right after it has moved a frozen node's slots. When it restarts, all members that
                 // may know of the move are cut off.
                 let us = 1_700_000 + self.rng.u64(0..900_000);
                 self.at(time + us, Event::Fault(Fault::Kill { host: 0 }));
@@ -372,7 +372,7 @@ impl World {
     }
 
     /// Restores an old epoch file. That can be detected only if a member with a newer table is heard before the
-    /// authority grants leases again.
+    /// leader grants leases again.
     fn roll_back(&mut self) {
         let knows = |&at: &usize| {
             let process = &self.processes[at];

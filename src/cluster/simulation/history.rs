@@ -129,7 +129,7 @@ pub(super) fn lost_writes(
     lost
 }
 
-/// Returns the operations that a node executed and confirmed after the slot's next owner had executed another one.
+/// Returns the operations that a node executed and confirmed after the slot's next primary had executed another one.
 ///
 /// While moved slots start empty, they cause no stale read, but the written value is lost, and would be missing from a
 /// copy.

@@ -102,7 +102,7 @@ fn no_slot_moved(_: u64, world: &World) {
 fn all_is_served_when_nothing_goes_wrong() {
     for seed in SEEDS {
         let world = run(seed, config(), &[]);
-        // The authority waits 1.7 s for possible older leases, and clients start a little earlier.
+        // The leader waits 1.7 s for possible older leases, and clients start a little earlier.
         let all: Vec<&Op> = answered(&world, 2_000_000..u64::MAX).collect();
         assert!(all.len() > 10_000);
         let odd = all.iter().find(|op| !is_served(op) || op.end - op.begin >= 20_000);
@@ -128,7 +128,7 @@ fn only_a_frozen_nodes_slots_wait_for_it() {
     let last = worst("node frozen for 5 s", &config(), &freeze, |seed, world| {
         no_slot_moved(seed, world);
         let table = world.files.last().unwrap();
-        let is_its = |op: &Op| table.owner(world.slots[op.key]).unwrap().id == world.id(2);
+        let is_its = |op: &Op| table.primary(world.slots[op.key]).unwrap().id == world.id(2);
         let mut during = answered(world, then(seed) + 2_100_000..then(seed) + 4 * SECOND);
         assert!(during.all(|op| is_served(op) != is_its(op) && op.end - op.begin < 20_000));
     });
@@ -156,15 +156,15 @@ fn a_node_that_comes_back_at_once_keeps_its_slots() {
 }
 
 #[test]
-fn an_authority_that_comes_back_makes_a_pause() {
+fn a_leader_that_comes_back_makes_a_pause() {
     let happens = [(0, Fault::Kill { host: 0 }), (SECOND, Fault::Start { host: 0 })];
-    // Leases end after 1.5 s. The authority grants them again 1.7 s after its start.
-    assert!(worst("authority back after 1 s", &config(), &happens, no_slot_moved) < 3000);
+    // Leases end after 1.5 s. The leader grants them again 1.7 s after its start.
+    assert!(worst("leader back after 1 s", &config(), &happens, no_slot_moved) < 3000);
     let freeze = [(0, Fault::Freeze { host: 0, us: 3 * SECOND })];
-    assert!(worst("authority frozen for 3 s", &config(), &freeze, no_slot_moved) < 3100);
+    assert!(worst("leader frozen for 3 s", &config(), &freeze, no_slot_moved) < 3100);
     // This is long enough for all others to close their connections to it. They take a while to reconnect.
     let freeze = [(0, Fault::Freeze { host: 0, us: 5 * SECOND })];
-    assert!(worst("authority frozen for 5 s", &config(), &freeze, no_slot_moved) < 7000);
+    assert!(worst("leader frozen for 5 s", &config(), &freeze, no_slot_moved) < 7000);
 }
 
 #[test]
@@ -193,8 +193,8 @@ fn a_node_that_ends_during_a_pause_is_replaced() {
 }
 
 #[test]
-fn the_side_without_the_authority_stops() {
-    // A coordinator and a node are cut off from the authority and the other nodes.
+fn the_side_without_the_leader_stops() {
+    // A coordinator and a node are cut off from the leader and the other nodes.
     let mut happens = Vec::new();
     for (from, to) in [(0, 1), (0, 2), (3, 1), (4, 1), (3, 2), (4, 2)] {
         for (from, to) in [(from, to), (to, from)] {
@@ -207,7 +207,7 @@ fn the_side_without_the_authority_stops() {
             answered(world, during).partition(|op| op.coordinator == 1);
         assert!(!cut_off.is_empty() && cut_off.iter().all(|op| !is_served(op)));
         let table = world.files.last().unwrap();
-        let is_cut_off = |op: &Op| table.owner(world.slots[op.key]).unwrap().id == world.id(2);
+        let is_cut_off = |op: &Op| table.primary(world.slots[op.key]).unwrap().id == world.id(2);
         assert!(!others.is_empty() && others.iter().all(|op| is_served(op) != is_cut_off(op)));
     });
     // After the partition, both coordinators serve everything.

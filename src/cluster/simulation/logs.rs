@@ -29,18 +29,18 @@ impl World {
     fn unsynced(&mut self, process: usize) -> Option<Snapshot> {
         let (source, provenance) = (self.config.logs.source?, self.provenance(process)?);
         let node = self.node(process);
-        let (heritage, source) = match node.lease.duty() {
+        let (held_slots, source) = match node.lease.duty() {
             _ if node.sealed.is_some() => return None,
             _ if node.lease.report().is_loaded => {
-                (node.replication.heritage.clone(), provenance.source)
+                (node.replication.held_slots.clone(), provenance.source)
             }
-            Duty::Serve | Duty::Send { .. } => (node.lease.heritage(), source),
+            Duty::Serve | Duty::Send { .. } => (node.lease.held_slots(), source),
             Duty::Receive { .. } if node.replication.received > 0 => {
-                (node.replication.heritage.clone(), source)
+                (node.replication.held_slots.clone(), source)
             }
             _ => return None,
         };
-        let state = (node.store.clone(), node.copies.clone(), heritage);
+        let state = (node.store.clone(), node.copies.clone(), held_slots);
         Some(Snapshot { provenance: Provenance { source, ..provenance }, state })
     }
 
@@ -68,7 +68,7 @@ impl World {
 
     pub(super) fn sync_now_and_then(&mut self, process: usize) {
         let is_due = (self.now + process as u64 * 137_000) % (LAG_US * 9 / 10) < 60_000;
-        let is_lazy = self.config.logs.are_owners_lazy;
+        let is_lazy = self.config.logs.are_primaries_lazy;
         self.sync_if(process, |_, new| is_due && (new.provenance.is_copy || !is_lazy));
     }
 
@@ -106,7 +106,7 @@ fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
         config.pairs.standbys = if plot < 2 { 0 } else { config.nodes };
     }
     if plot == 7 {
-        (config.logs.are_owners_lazy, config.timeouts_us.0) = (true, 8 * SECOND);
+        (config.logs.are_primaries_lazy, config.timeouts_us.0) = (true, 8 * SECOND);
     }
     change(&mut config);
     let mut world = World::new(config, seed);

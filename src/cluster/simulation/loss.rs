@@ -1,9 +1,9 @@
-//! Detects avoidable losses: the authority declared a node lost, and with it the keys of its slots, although the node
+//! Detects avoidable losses: the leader declared a node lost, and with it the keys of its slots, although the node
 //! had no fault; or it gave slots to another node than the one that already had their keys.
 //!
-//! With tenures, the authority may give up keys only if every process and exact snapshot that had them is gone, or the
+//! With tenures, the leader may give up keys only if every process and exact snapshot that had them is gone, or the
 //! timeout has passed. Below feature level 2, it may if their node was killed, frozen, cut off or asked to leave; but not
-//! if only the authority itself was paused.
+//! if only the leader itself was paused.
 
 use super::super::{NodeId, Slot, Table};
 use super::world::{Process, World};
@@ -23,7 +23,7 @@ impl World {
         (0..self.current.len()).for_each(|host| self.trouble(host, us));
     }
 
-    /// Records the start of a process: an empty node, or an authority from which others may still be cut off.
+    /// Records the start of a process: an empty node, or a leader from which others may still be cut off.
     pub(super) fn note_start(&mut self, host: usize) {
         self.is_leaving[host] = false;
         self.trouble(host, 0);
@@ -39,10 +39,10 @@ impl World {
     /// Excuses the loss of a member's keys, and of those that may be on their way from or to it.
     fn excuse(&mut self, table: &Table, number: u16) {
         for (key, &slot) in self.slots.iter().enumerate() {
-            let Slot { owner, next, .. } = table.slots.get(slot);
+            let Slot { primary, next, .. } = table.slots.get(slot);
             let gives = table.givers().iter().any(|(run, by)| run.contains(&slot) && *by == number);
-            if owner.map_or(!table.has_tenures() || gives || next == Some(number), |owner| {
-                owner == number
+            if primary.map_or(!table.has_tenures() || gives || next == Some(number), |primary| {
+                primary == number
             }) {
                 self.excuses.push((key, self.now));
             }
@@ -88,7 +88,7 @@ impl World {
             }) {
                 continue;
             }
-            let is_concerned = |slot: Slot| [slot.owner, slot.next].contains(&Some(number));
+            let is_concerned = |slot: Slot| [slot.primary, slot.next].contains(&Some(number));
             let has_keys = before.slots.iter().any(|(_, slot)| is_concerned(slot))
                 || before.givers().iter().any(|&(_, by)| by == number);
             let standby = before.stream(number).filter(|it| it.is_in_sync);
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// Returns whether a process, or its snapshot, has keys that the authority has not waited for long enough.
+    /// Returns whether a process, or its snapshot, has keys that the leader has not waited for long enough.
     fn must_wait_for(&self, table: &Table, id: NodeId, incarnation: u64) -> bool {
         let host = self.host(id);
         let later =
@@ -111,7 +111,7 @@ impl World {
             let found = it.node.as_ref().and_then(|node| node.found.as_ref());
             !found.is_some_and(|it| it.provenance.is_exact(table, id))
         };
-        // Another process in its place proves that it is gone, for all that the authority can know.
+        // Another process in its place proves that it is gone, for all that the leader can know.
         let is_twin = self.processes.iter().any(|it| it.incarnation == incarnation && it.is_twin);
         if is_twin || later.clone().any(is_without_keys) {
             return false;
@@ -122,7 +122,7 @@ impl World {
             .any(|it| it.is_alive && it.incarnation >= incarnation && it.host == host);
         let is_saved =
             self.disks[host].last.as_ref().is_some_and(|it| it.provenance.is_exact(table, id));
-        // The authority may not have heard that it was stopped. Its clock may be fast.
+        // The leader may not have heard that it was stopped. Its clock may be fast.
         (runs || is_saved) && self.hearing.waited_us(host) < self.config.timeouts_us.0 * 9 / 10
     }
 
@@ -140,12 +140,13 @@ impl World {
                 continue;
             };
             // Its giver gets a slot back whose handover has failed. A run may have several givers.
-            let gave = |owner, slot| {
-                before.givers().iter().any(|(its, by)| *by == owner && its.contains(&slot))
+            let gave = |primary, slot| {
+                before.givers().iter().any(|(its, by)| *by == primary && its.contains(&slot))
             };
-            let mut owners = next.slots.within(run).filter_map(|(run, it)| Some((run, it.owner?)));
-            if owners.any(|(mut run, owner)| {
-                Some(owner) != slot.next && !run.all(|slot| gave(owner, slot))
+            let mut primaries =
+                next.slots.within(run).filter_map(|(run, it)| Some((run, it.primary?)));
+            if primaries.any(|(mut run, primary)| {
+                Some(primary) != slot.next && !run.all(|slot| gave(primary, slot))
             }) {
                 hosts.push(self.host(heir.id));
             }

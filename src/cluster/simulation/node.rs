@@ -45,9 +45,9 @@ struct UnderWay {
     found: Option<Option<usize>>,
 }
 
-/// Slots, each with the epoch in which it was taken from its owner.
+/// Slots, each with the epoch in which it was taken from its primary.
 pub(super) type Taken = Vec<(Range<u16>, u64)>;
-/// Keys, each with the epoch in which its owner lost the slot, and its value.
+/// Keys, each with the epoch in which its primary lost the slot, and its value.
 pub(super) type Copies = BTreeMap<usize, (u64, Option<usize>)>;
 
 pub(super) struct Node {
@@ -63,7 +63,7 @@ pub(super) struct Node {
     /// The epoch of the table that is to take effect, the slots to empty for it, and the requests to wait for.
     pub(super) settling: Option<(u64, Taken, Vec<usize>)>,
     /// Slots that were taken from the node. Without standbys, it sends their keys to all other nodes, as if it did not
-    /// know the next owner.
+    /// know the next primary.
     pub(super) leaving: Taken,
     /// Keys from other nodes.
     pub(super) copies: Copies,
@@ -243,8 +243,8 @@ impl World {
         }
         let (op, trap) = (request.op, node.trap.take());
         let table = node.lease.table();
-        let Slot { owner, since, .. } = table.slots.get(slot);
-        let takeover = owner.and_then(|number| table.takeovers(number).last());
+        let Slot { primary, since, .. } = table.slots.get(slot);
+        let takeover = primary.and_then(|number| table.takeovers(number).last());
         let turn = since.max(takeover.map_or(0, |it| it.epoch));
         node.under_way.insert(op, UnderWay { request, fence, turn, found: None });
         // Most requests are executed without a stall.

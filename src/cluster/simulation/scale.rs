@@ -1,4 +1,4 @@
-//! Counts the authority's work in a large cluster.
+//! Counts the leader's work in a large cluster.
 //!
 //! `LARDER_SIMULATION_MACHINES=300 tests/run --optimized cluster::simulation::scale -- --nocapture`
 

@@ -7,7 +7,7 @@ use super::safety::from_environment;
 use super::stream::Replication;
 use super::world::{Config, Event, World};
 use crate::cluster::SLOTS;
-use crate::cluster::failover::pairs::{Duty, Heritage};
+use crate::cluster::failover::pairs::{Duty, HeldSlots};
 use crate::cluster::failover::tenures::Provenance;
 use crate::cluster::life::{Command, Facts, Migration};
 use crate::cluster::outlook::Outlook;
@@ -16,14 +16,14 @@ use std::collections::BTreeMap;
 const SECOND: u64 = 1_000_000;
 /// By then, the cluster has keys, and its standbys are in sync.
 const BEGIN: u64 = 4 * SECOND;
-/// After a longer time without answers, the authority has not been running.
+/// After a longer time without answers, the leader has not been running.
 const GAP_MAX_US: u64 = 1_600_000;
 
 /// A final snapshot, or what is synced of a log.
 #[derive(Clone)]
 pub(super) struct Snapshot {
     pub(super) provenance: Provenance,
-    pub(super) state: (BTreeMap<usize, usize>, Copies, Heritage),
+    pub(super) state: (BTreeMap<usize, usize>, Copies, HeldSlots),
 }
 
 #[derive(Clone, Default)]
@@ -33,7 +33,7 @@ pub(super) struct Disk {
     pub(super) earlier: Option<Snapshot>,
 }
 
-/// How long the authority has gone on answering other nodes since it last answered each one.
+/// How long the leader has gone on answering other nodes since it last answered each one.
 pub(super) struct Hearing {
     clock_us: u64,
     last_us: u64,
@@ -78,7 +78,7 @@ impl World {
         if let Some(found) =
             node.found.clone().filter(|_| node.lease.duty() == Duty::Load && node.sealed.is_none())
         {
-            (node.store, node.copies, node.replication.heritage) = found.state;
+            (node.store, node.copies, node.replication.held_slots) = found.state;
             node.replication.position = found.provenance.position.1;
             self.with_lease(process, |lease, now_ms| lease.loaded(now_ms));
         }
@@ -198,7 +198,7 @@ impl World {
     fn seal(&mut self, process: usize) {
         let node = self.node(process);
         if matches!(node.lease.duty(), Duty::Serve | Duty::Send { .. }) {
-            node.replication.heritage = node.lease.heritage();
+            node.replication.held_slots = node.lease.held_slots();
         }
         self.node(process).sealed = Some(self.provenance(process));
         if self.config.seal {
@@ -210,7 +210,7 @@ impl World {
 
     fn save(&mut self, process: usize) {
         let node = self.node(process);
-        let state = (node.store.clone(), node.copies.clone(), node.replication.heritage.clone());
+        let state = (node.store.clone(), node.copies.clone(), node.replication.held_slots.clone());
         if let Some(provenance) = node.sealed.clone().flatten() {
             self.trace(|| format!("saved: {provenance:?}"));
             let disk = &mut self.disks[self.processes[process].host];
@@ -229,9 +229,9 @@ impl World {
         let kept = node.sealed.take().flatten();
         node.found = last.filter(|_| kept.is_some());
         node.lease = node.lease.reopened(now_ms, incarnation, kept);
-        let heritage = std::mem::take(&mut node.replication.heritage);
+        let held_slots = std::mem::take(&mut node.replication.held_slots);
         node.replication = Replication::default();
-        node.replication.heritage = heritage;
+        node.replication.held_slots = held_slots;
     }
 
     /// Returns some of the hosts: often all, or all nodes.

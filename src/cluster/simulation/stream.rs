@@ -3,11 +3,11 @@
 use super::super::{Epoch, SlotSet};
 use super::node::{Copies, Reply, Request, Taken};
 use super::world::{Event, Packet, World};
-use crate::cluster::failover::pairs::{Duty, Heritage};
+use crate::cluster::failover::pairs::{Duty, HeldSlots};
 use crate::feature::Feature;
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long an owner waits for its standby, for that to be filled, and for a next owner.
+/// How long a primary waits for its standby, for that to be filled, and for a next primary.
 const STALL_US: u64 = 250_000;
 const FILL_US: u64 = 2_000_000;
 const HANDOVER_US: u64 = 600_000;
@@ -15,10 +15,10 @@ const HANDOVER_US: u64 = 600_000;
 /// A message between nodes.
 #[derive(Clone, Debug)]
 pub(super) enum Data {
-    /// A stream, a round of it, and the owner's state and position after that round.
-    Round(u64, u64, Box<(BTreeMap<usize, usize>, Copies, Heritage)>, u64),
+    /// A stream, a round of it, and the primary's state and position after that round.
+    Round(u64, u64, Box<(BTreeMap<usize, usize>, Copies, HeldSlots)>, u64),
     Ack(u64, u64),
-    /// With the epoch that has admitted the next owner.
+    /// With the epoch that has admitted the next primary.
     Import {
         taken: Taken,
         copies: Copies,
@@ -58,7 +58,7 @@ pub(super) struct Replication {
     pub(super) received: u64,
     /// The time of the last write.
     pub(super) position: u64,
-    pub(super) heritage: Heritage,
+    pub(super) held_slots: HeldSlots,
     /// The slots that are being handed over, those of them that are not confirmed, and when to give up.
     pub(super) handover: Option<(Taken, Taken, u64)>,
 }
@@ -85,12 +85,12 @@ impl World {
         let node = self.node(process);
         let had_copy = node.replication.received > 0;
         let mut held = std::mem::take(&mut node.replication.sender).held;
-        let is_owner = matches!(duty, Duty::Serve | Duty::Send { .. });
-        if !is_owner && matches!(last, Some(Duty::Send { .. })) {
+        let is_primary = matches!(duty, Duty::Serve | Duty::Send { .. });
+        if !is_primary && matches!(last, Some(Duty::Send { .. })) {
             (node.leaving, node.copies, node.replication.handover) = Default::default();
             held.retain(|(_, it)| !self.config.pairs.discard || matches!(it, Output::Settle(_)));
         }
-        if is_owner && last == Some(Duty::Idle) {
+        if is_primary && last == Some(Duty::Idle) {
             self.note_empty(process);
         }
         match duty {
@@ -120,14 +120,14 @@ impl World {
             Duty::Discard(_) => {
                 self.retire_snapshot(process);
                 let node = self.node(process);
-                (node.store, node.copies, node.replication.heritage) = Default::default();
+                (node.store, node.copies, node.replication.held_slots) = Default::default();
                 self.with_lease(process, |lease, now_ms| lease.renounce(now_ms));
             }
             Duty::Promote { .. } => {
                 self.retire_snapshot(process);
                 self.node(process).lease.set_followed(None);
-                let heritage = std::mem::take(&mut self.replication(process).heritage);
-                self.with_lease(process, |lease, now_ms| lease.promote(now_ms, heritage));
+                let held_slots = std::mem::take(&mut self.replication(process).held_slots);
+                self.with_lease(process, |lease, now_ms| lease.promote(now_ms, held_slots));
                 // It has no transfers.
                 let taken = std::mem::take(&mut self.node(process).leaving);
                 self.end_handover(process, &taken, &taken);
@@ -172,10 +172,10 @@ impl World {
         if now < filled_us || acked == round || node.sealed.is_some() {
             return;
         }
-        let state = Box::new((node.store.clone(), node.copies.clone(), node.lease.heritage()));
+        let state = Box::new((node.store.clone(), node.copies.clone(), node.lease.held_slots()));
         let (data, id) = (Data::Round(*stream, round, state, node.replication.position), to.id);
         if let Some(to) = self.current[self.host(id)] {
-            // Until then it is in the owner's buffer, and is lost with that.
+            // Until then it is in the primary's buffer, and is lost with that.
             let lag_us = self.rng.u64(0..=self.config.pairs.lag_us);
             self.after(lag_us, Event::Send { process, to, data });
         }
@@ -243,7 +243,7 @@ impl World {
             {
                 if round > node.replication.received {
                     node.replication.received = round;
-                    (node.store, node.copies, node.replication.heritage) = *state;
+                    (node.store, node.copies, node.replication.held_slots) = *state;
                     node.replication.position = position;
                     self.log_change(process);
                 }
@@ -273,7 +273,7 @@ impl World {
                 }) && self.make_room(process, &taken, forbids_eviction)
                 {
                     if is_replaced {
-                        // No table lets this process serve the keys, which their owner is about to remove.
+                        // No table lets this process serve the keys, which their primary is about to remove.
                         self.needless.push((now, self.processes[from].host));
                     }
                     let incarnation = self.processes[process].incarnation;

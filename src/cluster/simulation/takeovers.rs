@@ -12,7 +12,7 @@ const SECOND: u64 = 1_000_000;
 /// By then, all standbys are in sync.
 const BEGIN: u64 = 4 * SECOND;
 
-/// Returns a world in which each machine has an owner and a standby.
+/// Returns a world in which each machine has a primary and a standby.
 pub(super) fn config(seed: u64) -> Config {
     let nodes = 2 + (seed % 2) as usize;
     let lag_us = [1000, 30_000, 200_000][(seed % 3) as usize];
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// Plans that a former owner thaws while its successor is slow to hand slots over.
+    /// Plans that a former primary thaws while its successor is slow to hand slots over.
     fn plan_late_thaw(&mut self) {
         self.plan(BEGIN, Fault::Freeze { host: 2, us: 4_300_000 });
         self.plan(BEGIN + 3 * SECOND, Fault::Resize { host: 3, capacity: 1 << 33 });
@@ -70,7 +70,7 @@ impl World {
         self.plan(time, Fault::Kill { host: 3 });
     }
 
-    /// Plans a second process of an owner, of which the first one and a coordinator learn nothing.
+    /// Plans a second process of a primary, of which the first one and a coordinator learn nothing.
     fn plan_twin(&mut self) {
         self.plan(BEGIN, Fault::Twin { host: 2, us: 1000 });
         self.plan(BEGIN, Fault::Cut { from: 0, to: 1, us: 2 * SECOND });
@@ -112,10 +112,10 @@ impl World {
             .or(out_of_turn(ops, keys).first().map(|&op| format!("{:?} is out of turn", ops[op])))
     }
 
-    /// Asserts that each owner has a standby in sync on another machine.
+    /// Asserts that each primary has a standby in sync on another machine.
     pub(super) fn assert_protected(&self, seed: u64) {
-        let is_good = self.table().streams().filter(|(owner, stream)| {
-            stream.is_in_sync && owner.host_and_port().0 != stream.standby.host_and_port().0
+        let is_good = self.table().streams().filter(|(primary, stream)| {
+            stream.is_in_sync && primary.host_and_port().0 != stream.standby.host_and_port().0
         });
         assert_eq!(is_good.count(), self.config.nodes, "seed {seed}: {:?}", self.table());
     }
@@ -136,7 +136,7 @@ fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
         _ => world.plan_mixed_faults(),
     }
     world.run();
-    // After a switchover, the former owner has to be filled first.
+    // After a switchover, the former primary has to be filled first.
     let has_switched =
         world.files.iter().any(|table| table.streams().any(|(_, it)| it.is_switching));
     world.violation(if is_single && !has_switched { &[] } else { &world.excuses })
@@ -238,7 +238,7 @@ fn planned_changes_fail_no_request_and_move_no_slot() {
 }
 
 #[test]
-fn all_owners_are_protected_again_after_any_faults() {
+fn all_primaries_are_protected_again_after_any_faults() {
     for seed in 0..from_environment("LARDER_SIMULATION_COUNT").unwrap_or(20) {
         let mut world =
             World::new(Config { duration_us: 35 * SECOND, clients: 2, ..config(seed) }, seed);
@@ -250,7 +250,11 @@ fn all_owners_are_protected_again_after_any_faults() {
         world.run();
         world.assert_protected(seed);
         assert!(
-            world.table().slots.iter().all(|(_, slot)| world.table().served(slot).owner.is_some())
+            world.table().slots.iter().all(|(_, slot)| world
+                .table()
+                .served(slot)
+                .primary
+                .is_some())
         );
     }
 }

@@ -1,7 +1,7 @@
 //! The world: hosts, their processes, a network, a disk, and the queue of events.
 
 use super::super::{
-    Authority, FileAuthority, HEARTBEAT_GAP_MS, Heartbeat, Identity, NodeId, STEP_SLOTS, TICK_MS,
+    FileController, HEARTBEAT_GAP_MS, Heartbeat, Identity, Leader, NodeId, STEP_SLOTS, TICK_MS,
     Table,
 };
 use super::Message;
@@ -137,7 +137,7 @@ pub(super) struct Process {
     pub(super) coordinator: Option<Coordinator>,
 }
 
-/// Hosts 0 and 1 have coordinators, 0 also has the authority; the others have nodes.
+/// Hosts 0 and 1 have coordinators, 0 also has the leader; the others have nodes.
 pub(super) struct World {
     pub(super) config: Config,
     pub(super) rng: fastrand::Rng,
@@ -166,14 +166,14 @@ pub(super) struct World {
     /// The newest table that was in force.
     pub(super) newest: u64,
     pub(super) refused_at: Option<u64>,
-    /// For each host, until when it, or its communication with the authority, had a fault other than a pause of the
-    /// authority.
+    /// For each host, until when it, or its communication with the leader, had a fault other than a pause of the
+    /// leader.
     pub(super) troubled_until: Vec<u64>,
     /// For each host, whether its process was asked to leave.
     pub(super) is_leaving: Vec<bool>,
-    /// When the authority declared nodes lost that had no fault, and the hosts of these nodes.
+    /// When the leader declared nodes lost that had no fault, and the hosts of these nodes.
     pub(super) needless: Vec<(u64, usize)>,
-    /// Keys that may have been lost, as their owner had no standby in sync, and when.
+    /// Keys that may have been lost, as their primary had no standby in sync, and when.
     pub(super) excuses: Vec<(usize, u64)>,
     /// See [`Fault::Ambush`].
     pub(super) ambush: Option<(u8, u64)>,
@@ -184,7 +184,7 @@ pub(super) struct World {
     /// The slot of each key.
     pub(super) slots: Vec<u16>,
     pub(super) ops: Vec<Op>,
-    /// When the authority has got the heartbeats of nodes.
+    /// When the leader has got the heartbeats of nodes.
     pub(super) heartbeats: Vec<u64>,
     step_slots: u16,
     checks_wire: bool,
@@ -493,7 +493,7 @@ impl World {
         });
         let now_ms = self.local_ms(at);
         if host >= 2 {
-            // Each standby shares a machine with an owner.
+            // Each standby shares a machine with a primary.
             let address = format!("machine{}:{host}", (host - 2) % self.config.nodes);
             let mut node =
                 Node::new(Identity { id: self.id(host), incarnation, address }, now_ms, rules);
@@ -505,19 +505,19 @@ impl World {
         } else {
             let identity =
                 Identity { id: self.id(host), incarnation, address: "coordinator".to_owned() };
-            let authority = (host == 0).then(|| {
+            let leader = (host == 0).then(|| {
                 let file = self.files.last().cloned().unwrap_or_default();
-                let decider = FileAuthority::with_table(file, self.rng.u64(..));
-                let mut authority = Authority::with_rules(decider, self.step_slots, now_ms, rules);
-                authority.set_level(self.config.level);
-                authority.set_recovery(self.config.logs.recovery);
-                authority.set_timeouts(
+                let decider = FileController::with_table(file, self.rng.u64(..));
+                let mut leader = Leader::with_rules(decider, self.step_slots, now_ms, rules);
+                leader.set_level(self.config.level);
+                leader.set_recovery(self.config.logs.recovery);
+                leader.set_timeouts(
                     self.config.timeouts_us.0 / 1000,
                     self.config.timeouts_us.1 / 1000,
                 );
-                authority
+                leader
             });
-            self.processes[at].coordinator = Some(Coordinator::new(identity, now_ms, authority));
+            self.processes[at].coordinator = Some(Coordinator::new(identity, now_ms, leader));
         }
         self.current[host] = Some(at);
         self.note_start(host);

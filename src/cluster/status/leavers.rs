@@ -50,7 +50,7 @@ mod tests {
             id: NodeId([number; 20]),
             role: Role::Node,
             address: format!("h:{number}"),
-            is_authority: false,
+            is_leader: false,
             state: if is_leaving { MemberState::Leaving } else { MemberState::Up },
             epoch: 1,
             capacity: 1,

@@ -1,6 +1,6 @@
 //! The machines of a cluster, and the coordinators to which clients of Sentinel are sent. No rule of safety depends on them.
 //!
-//! Each member sends its [`Card`] with its heartbeats. The authority passes all on to the coordinators, with the
+//! Each member sends its [`Card`] with its heartbeats. The leader passes all on to the coordinators, with the
 //! [`Masters`] that it has chosen.
 
 use super::{Machine, MemberState, MemberStatus, Status};
@@ -9,7 +9,7 @@ use crate::cluster::table::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Names a machine of which nothing is known but that others have its owner, so that an operator can remove it.
+/// Names a machine of which nothing is known but that others have its primary, so that an operator can remove it.
 const UNKNOWN: &str = "unknown";
 
 /// What a member says of its process.
@@ -47,7 +47,7 @@ pub(crate) struct Masters {
 }
 
 impl Masters {
-    /// Returns the master of a name. A name that the authority does not have gets that of its first one.
+    /// Returns the master of a name. A name that the leader does not have gets that of its first one.
     pub(crate) fn of(&self, name: &str) -> Option<&Endpoint> {
         let named = self.by_name.iter().find(|(its, _)| its == name);
         named.or(self.by_name.first()).map(|(_, master)| master)
@@ -86,7 +86,7 @@ impl Masters {
 pub(crate) struct Register {
     /// Also those of members that are down.
     pub(crate) cards: Vec<(NodeId, Card)>,
-    /// Those of servers that have stopped, while other machines have their owners.
+    /// Those of servers that have stopped, while other machines have their primaries.
     pub(crate) absent: Vec<Card>,
     pub(crate) masters: Masters,
     /// The coordinators that reach fewer nodes than another one, and so are to get no clients.
@@ -142,7 +142,7 @@ impl Register {
             unreachable.keys().copied().filter(|id| unreachable.get(id) > fewest).collect();
     }
 
-    /// Takes the cards of the members that are known now. `has_surplus`: there are more owners than machines.
+    /// Takes the cards of the members that are known now. `has_surplus`: there are more primaries than machines.
     pub(crate) fn set_cards(&mut self, cards: Vec<(NodeId, Card)>, has_surplus: bool) {
         let before = std::mem::replace(&mut self.cards, cards).into_iter().map(|(_, card)| card);
         let all =
@@ -184,8 +184,8 @@ impl Register {
             releases.sort_unstable();
             releases.dedup();
             let nodes = members.iter().filter(|it| it.role == Role::Node);
-            let is_owner = |it: &MemberStatus| it.slots > 0 || it.share > Some(0);
-            let owners = nodes.clone().filter(|it| is_owner(it)).count();
+            let is_primary = |it: &MemberStatus| it.slots > 0 || it.share > Some(0);
+            let primaries = nodes.clone().filter(|it| is_primary(it)).count();
             let state = match members.iter().filter(|it| is_down(it)).count() {
                 0 => "up",
                 down if down == members.len() => "down",
@@ -203,8 +203,8 @@ impl Register {
                     .cloned()
                     .unwrap_or_default(),
                 coordinators: (members.len() - nodes.clone().count()) as u16,
-                owners: owners as u16,
-                standbys: nodes.clone().filter(|it| !is_down(it) && !is_owner(it)).count() as u16,
+                primaries: primaries as u16,
+                standbys: nodes.clone().filter(|it| !is_down(it) && !is_primary(it)).count() as u16,
                 slots: members.iter().map(|it| it.slots).sum(),
                 nodes: nodes.map(|it| it.address.clone()).collect(),
             }
@@ -229,8 +229,8 @@ impl Register {
             }
         }
         let servers = || machines.iter().filter(|it| it.is_server);
-        if servers().all(|it| it.state == "up" && it.owners > 0)
-            && servers().any(|it| it.owners > 1)
+        if servers().all(|it| it.state == "up" && it.primaries > 0)
+            && servers().any(|it| it.primaries > 1)
         {
             machines.push(down(UNKNOWN, ""));
         }

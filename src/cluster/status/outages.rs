@@ -1,5 +1,5 @@
-//! When owners were out of reach, for WAIT. A client's connection outlasts an owner that has lost its writes, and the
-//! standby of the next owner must not count as having them.
+//! When primaries were out of reach, for WAIT. A client's connection outlasts a primary that has lost its writes, and the
+//! standby of the next primary must not count as having them.
 
 use super::View;
 use crate::cluster::table::{Epoch, NodeId, Table};
@@ -11,16 +11,16 @@ const KEPT_MAX: usize = 256;
 
 struct Outage {
     unix_ms: u64,
-    owner: NodeId,
+    primary: NodeId,
     epoch: Epoch,
-    /// The owner's stream at that time.
+    /// The primary's stream at that time.
     stream: Option<u64>,
 }
 
 impl Outage {
     /// A stream is of one process, so the keys survive if it goes on or has ended in a takeover.
     fn is_harmless(&self, table: &Table) -> bool {
-        let heir = table.successor(self.owner, self.epoch).and_then(|heir| table.number(heir.id));
+        let heir = table.successor(self.primary, self.epoch).and_then(|heir| table.number(heir.id));
         heir.zip(self.stream).is_some_and(|(heir, number)| {
             table.stream(heir).is_some_and(|stream| stream.number == number)
                 || table.takeovers(heir).iter().any(|takeover| takeover.stream == number)
@@ -33,12 +33,12 @@ pub(crate) struct Outages(Mutex<VecDeque<Outage>>);
 
 impl Outages {
     /// Records that contact with a node of this table has just ended.
-    pub(crate) fn note(&self, table: &Table, owner: NodeId) {
-        if !table.has_slots(owner) {
+    pub(crate) fn note(&self, table: &Table, primary: NodeId) {
+        if !table.has_slots(primary) {
             return;
         }
-        let (mut all, stream) = (self.0.lock(), table.stream_from(owner).map(|it| it.number));
-        all.push_back(Outage { unix_ms: now_us() / 1000, owner, epoch: table.epoch, stream });
+        let (mut all, stream) = (self.0.lock(), table.stream_from(primary).map(|it| it.number));
+        all.push_back(Outage { unix_ms: now_us() / 1000, primary, epoch: table.epoch, stream });
         if all.len() > KEPT_MAX {
             all.pop_front();
             // It stands for the forgotten ones.
@@ -56,7 +56,7 @@ impl Outages {
         }
     }
 
-    /// Returns whether an owner may have lost its keys since that time.
+    /// Returns whether a primary may have lost its keys since that time.
     pub(crate) fn may_have_lost(&self, table: &Table, since_unix_ms: u64) -> bool {
         self.0.lock().iter().any(|one| one.unix_ms >= since_unix_ms && !one.is_harmless(table))
     }

@@ -17,7 +17,7 @@ pub(crate) fn standbys(view: &View, profiles: &Profiles) -> Option<Standbys> {
     let members = || view.status.iter().flat_map(|status| &status.members);
     let is_spare = |node: &&MemberStatus| {
         let is_standby = match profiles.get(&node.id).map(|node| &node.pairing) {
-            // The authority gives it its role.
+            // The leader gives it its role.
             Some(it) if !it.machine.is_empty() => node.share.is_none(),
             it => table.is_standby(node.id, &node.address, it.is_some_and(|it| it.is_standby)),
         };
@@ -32,18 +32,18 @@ pub(crate) fn standbys(view: &View, profiles: &Profiles) -> Option<Standbys> {
     }
     let is_down = |id| members().any(|node| node.id == id && node.is_down_node());
     let (mut pairs, mut unprotected, shares) = (Vec::new(), SlotSet::default(), table.shares());
-    for (&number, owner) in &table.members {
+    for (&number, primary) in &table.members {
         let stream = table.stream(number);
         let state = match stream {
             None => "none",
             Some(stream) if is_down(stream.standby.id) => "down",
             Some(stream) if !stream.is_in_sync => "filling",
-            Some(_) if is_down(owner.id) => "taking-over",
+            Some(_) if is_down(primary.id) => "taking-over",
             Some(stream) if stream.is_switching => "switching",
             Some(_) => "in-sync",
         };
         let pair = Pair {
-            owner: owner.address.clone(),
+            primary: primary.address.clone(),
             slots: shares.get(&number).copied().unwrap_or(0),
             standby: stream.map(|stream| stream.standby.address.clone()).unwrap_or_default(),
             standby_id: stream.map(|stream| stream.standby.id.to_string()).unwrap_or_default(),
@@ -54,7 +54,7 @@ pub(crate) fn standbys(view: &View, profiles: &Profiles) -> Option<Standbys> {
         }
         pairs.push(pair);
     }
-    pairs.sort_by(|one, other| one.owner.cmp(&other.owner));
+    pairs.sort_by(|one, other| one.primary.cmp(&other.primary));
     Some(Standbys {
         unprotected_slots: unprotected.len() as u64,
         unprotected_ranges: unprotected.ranges().replace(',', " "),
@@ -81,9 +81,9 @@ pub(crate) fn warnings(view: &View, profiles: &Profiles) -> Vec<Warning> {
     let nodes = || table.members.values().chain(table.streams().map(|(_, stream)| &stream.standby));
     // A cluster that is all in one zone is meant to be.
     let is_spread = nodes().filter_map(zone).min() != nodes().filter_map(zone).max();
-    let together = table.streams().filter(|&(owner, stream)| {
-        is_spread && zone(owner).is_some() && zone(owner) == zone(&stream.standby)
+    let together = table.streams().filter(|&(primary, stream)| {
+        is_spread && zone(primary).is_some() && zone(primary) == zone(&stream.standby)
     });
-    let together = together.map(|(owner, _)| owner.address.as_str()).collect();
+    let together = together.map(|(primary, _)| primary.address.as_str()).collect();
     Warning::of_unprotected(&standbys).into_iter().chain(Warning::of_zones(together)).collect()
 }

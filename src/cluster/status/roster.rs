@@ -1,4 +1,4 @@
-//! Shows lost nodes as down for a while, although they have no slots any more and the authority may have forgotten
+//! Shows lost nodes as down for a while, although they have no slots any more and the leader may have forgotten
 //! them. For display only.
 
 use super::{MemberState, MemberStatus, Status};
@@ -7,10 +7,10 @@ use crate::cluster::slots::NODES_MAX;
 use crate::cluster::table::{NodeId, Table};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The nodes that an authority has known.
+/// The nodes that a leader has known.
 #[derive(Default)]
 pub(crate) struct Roster {
-    /// The last known status of each node, and when it was last heard, by the authority's clock.
+    /// The last known status of each node, and when it was last heard, by the leader's clock.
     nodes: BTreeMap<NodeId, (MemberStatus, u64)>,
     /// Members that are down, and whose address another one has had since. That one may be gone by now.
     replaced: BTreeSet<NodeId>,
@@ -28,7 +28,7 @@ impl Roster {
     ) {
         for member in status.members.iter().filter(|member| member.role == Role::Node) {
             let heard_ms = member.heard_ms.map(|heard_ms| now_ms.saturating_sub(heard_ms));
-            // For a node that has not been heard since this authority started: when it was first missed.
+            // For a node that has not been heard since this leader started: when it was first missed.
             let known_ms = self.nodes.get(&member.id).map(|&(_, heard_ms)| heard_ms);
             let heard_ms = heard_ms.or(known_ms).unwrap_or(now_ms);
             self.nodes.insert(member.id, (member.clone(), heard_ms));
@@ -113,7 +113,7 @@ mod tests {
             id: id(number),
             role: Role::Node,
             address: address.to_owned(),
-            is_authority: false,
+            is_leader: false,
             state,
             epoch: 3,
             capacity: 1 << 20,
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(shown(&mut roster, 1000, &both, &[one.clone(), two(Up, 0)]).len(), 2);
         let members = [one.clone(), two(Down, 500)];
         assert_eq!(shown(&mut roster, 1500, &both, &members)[1], (2, Down, 500));
-        // The authority has forgotten node 2.
+        // The leader has forgotten node 2.
         let (left, one) = (table(&[1]), [one]);
         assert_eq!(shown(&mut roster, 61_000, &left, &one), [(1, Up, 0), (2, Down, 60_000)]);
         let last_ms = 1000 + FORGET_MS;

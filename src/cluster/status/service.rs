@@ -1,11 +1,11 @@
 //! Determines whether a member serves requests, and if not, why and since when. All status output uses this result:
 //! `LARDER CLUSTER`, `LARDER STATS`, the metrics, the health page and the log.
 //!
-//! A node serves while it holds a lease. A coordinator serves while the authority is heard and grants leases, and a
-//! node with slots is up. While the authority is not heard, it serves as long as the heartbeats of such a node report a
+//! A node serves while it holds a lease. A coordinator serves while the leader is heard and grants leases, and a
+//! node with slots is up. While the leader is not heard, it serves as long as the heartbeats of such a node report a
 //! lease, which ends soon after.
 //!
-//! The authority hears a node at its port for members, but requests need its port for clients. So a coordinator also
+//! The leader hears a node at its port for members, but requests need its port for clients. So a coordinator also
 //! reports nodes with slots to which its links cannot connect although they are up.
 
 use super::{MemberState, Status};
@@ -20,9 +20,9 @@ use std::sync::Arc;
 
 /// The membership checks at least every [`crate::cluster::HEARTBEAT_MS`]. After a gap of this length, the process was paused.
 const PAUSE_MS: u64 = 2 * STALL_MS;
-/// An authority that answers this long after its last grant has refused one. Earlier answers may be to other requests.
+/// A leader that answers this long after its last grant has refused one. Earlier answers may be to other requests.
 const REFUSED_MS: u64 = crate::cluster::HEARTBEAT_MS * 3 / 2;
-/// How long a member may look for the authority after its start before this is logged.
+/// How long a member may look for the leader after its start before this is logged.
 const START_MS: u64 = 5000;
 /// Minimum interval between checks by [`Monitor::check`] without news.
 const CHECK_INTERVAL_MS: u64 = 50;
@@ -34,9 +34,9 @@ const FAILURES_SHOWN: usize = 3;
 /// Why nothing is served, or what is wrong although requests are served.
 #[derive(Clone, Debug, PartialEq)]
 enum Cause {
-    /// No authority has been heard since the start.
+    /// No leader has been heard since the start.
     Unheard,
-    /// The authority has not been heard for a while.
+    /// The leader has not been heard for a while.
     Silent,
     /// It responds, but grants nothing.
     GrantsNothing,
@@ -78,10 +78,10 @@ pub(crate) struct Service {
     since_ms: u64,
     has_served: bool,
     cause: Option<Cause>,
-    /// The authority's address for RESP; empty until it is known.
-    authority: String,
+    /// The leader's address for RESP; empty until it is known.
+    leader: String,
     heard_ms: Option<u64>,
-    /// When the authority last answered with a grant.
+    /// When the leader last answered with a grant.
     granted_ms: Option<u64>,
     /// When the last lease of this node ends. `None` on coordinators.
     lease_end_ms: Option<u64>,
@@ -98,7 +98,7 @@ impl Service {
             since_ms: now_ms,
             has_served: false,
             cause: Some(Cause::Unheard),
-            authority: String::new(),
+            leader: String::new(),
             heard_ms: None,
             granted_ms: None,
             lease_end_ms: None,
@@ -124,7 +124,7 @@ impl Service {
         self.set(is_serving, changed_ms, cause);
     }
 
-    /// Tells an authority that refuses grants from one that has just fallen silent.
+    /// Tells a leader that refuses grants from one that has just fallen silent.
     fn why_no_grant(&self) -> Cause {
         match self.heard_ms.zip(self.granted_ms) {
             Some((heard_ms, granted_ms)) if heard_ms < granted_ms + REFUSED_MS => Cause::Silent,
@@ -140,8 +140,8 @@ impl Service {
         self.cause = cause;
     }
 
-    /// Returns whether no authority answers this member's heartbeats with grants.
-    pub(crate) fn lacks_authority(&self) -> bool {
+    /// Returns whether no leader answers this member's heartbeats with grants.
+    pub(crate) fn lacks_leader(&self) -> bool {
         matches!(self.cause, Some(Cause::Unheard | Cause::Silent | Cause::GrantsNothing))
     }
 
@@ -150,7 +150,7 @@ impl Service {
     }
 
     /// Returns whether grants have stopped for longer than an election takes.
-    pub(crate) fn has_lost_authority(&self, now_ms: u64) -> bool {
+    pub(crate) fn has_lost_leader(&self, now_ms: u64) -> bool {
         self.granted_ms.is_some_and(|granted_ms| now_ms >= granted_ms + LEASE_MS + ELECTION_MAX_MS)
     }
 
@@ -161,7 +161,7 @@ impl Service {
         knows.then_some(self.unreachable.len() as u16)
     }
 
-    pub(crate) fn is_authority_heard(&self) -> bool {
+    pub(crate) fn is_leader_heard(&self) -> bool {
         !matches!(self.cause, Some(Cause::Unheard | Cause::Silent))
     }
 
@@ -170,7 +170,7 @@ impl Service {
         self.join_failures.iter().filter(|one| one.is_mistake).map(|one| one.text.as_str())
     }
 
-    /// Says why no authority was ever heard, as far as known, and what to do.
+    /// Says why no leader was ever heard, as far as known, and what to do.
     fn unheard_advice(&self) -> String {
         const START: &str =
             "If coordinators are down, start them, also the one that was stopped last";
@@ -200,7 +200,7 @@ impl Service {
         } else {
             "nothing is served".to_owned()
         };
-        let address = &self.authority;
+        let address = &self.leader;
         let silent_ms = now_ms.saturating_sub(self.heard_ms.unwrap_or(now_ms));
         let silent = format!("the leader at {address} has not been heard for {}", span(silent_ms));
         match &self.cause {
@@ -256,9 +256,9 @@ impl Service {
         ClusterReport {
             serving: self.is_serving,
             for_s: now_ms.saturating_sub(self.since_ms) / 1000,
-            authority: self.authority.clone(),
-            authority_heard: self.is_authority_heard(),
-            authority_silent_s: silent_ms.map(|silent_ms| silent_ms / 1000),
+            leader: self.leader.clone(),
+            leader_heard: self.is_leader_heard(),
+            leader_silent_s: silent_ms.map(|silent_ms| silent_ms / 1000),
             unreachable: self.unreachable.iter().map(|node| node.address.clone()).collect(),
             problem: self.problem(now_ms, unix_s),
             ..ClusterReport::default()
@@ -306,12 +306,12 @@ struct Sighting {
 /// The facts from which a coordinator determines whether it serves.
 pub(crate) struct Situation {
     /// The nodes with slots, and whether each is known to be down.
-    pub(crate) owners: Vec<(NodeId, bool)>,
+    pub(crate) primaries: Vec<(NodeId, bool)>,
     /// Whether the cluster has nodes, even if all are down.
     pub(crate) has_nodes: bool,
-    /// Whether this is an authority that has stopped deciding.
+    /// Whether this is a leader that has stopped deciding.
     pub(crate) refuses: bool,
-    /// When the authority begins to grant leases.
+    /// When the leader begins to grant leases.
     pub(crate) starts_ms: u64,
     /// The nodes that are unreachable now.
     pub(crate) unreachable: Vec<Unreachable>,
@@ -322,7 +322,7 @@ pub(crate) struct Monitor {
     started_ms: u64,
     checked_ms: u64,
     has_news: bool,
-    authority: Option<NodeId>,
+    leader: Option<NodeId>,
     sightings: BTreeMap<NodeId, Sighting>,
     /// Since when nodes have been unreachable.
     unreachable: BTreeMap<NodeId, u64>,
@@ -338,7 +338,7 @@ impl Monitor {
             started_ms: now_ms,
             checked_ms: now_ms,
             has_news: true,
-            authority: None,
+            leader: None,
             sightings: BTreeMap::new(),
             unreachable: BTreeMap::new(),
             service: Service::starting(now_ms),
@@ -356,13 +356,13 @@ impl Monitor {
         self.has_news = true;
     }
 
-    /// Records that the authority has answered a heartbeat with a grant, and its address.
+    /// Records that the leader has answered a heartbeat with a grant, and its address.
     pub(crate) fn granted(&mut self, now_ms: u64, id: NodeId, address: &str) {
-        self.authority = Some(id);
+        self.leader = Some(id);
         self.service.granted_ms = Some(now_ms);
         self.service.heard_ms = Some(now_ms);
-        if self.service.authority != address {
-            address.clone_into(&mut self.service.authority);
+        if self.service.leader != address {
+            address.clone_into(&mut self.service.leader);
         }
     }
 
@@ -373,7 +373,7 @@ impl Monitor {
 
     /// Records any answer of a member.
     pub(crate) fn answered(&mut self, now_ms: u64, id: NodeId) {
-        if self.authority == Some(id) {
+        if self.leader == Some(id) {
             self.service.heard_ms = Some(now_ms);
         }
     }
@@ -431,7 +431,7 @@ impl Monitor {
         }
         self.catch_up(now_ms);
         let before = (self.service.is_serving, self.service.since_ms);
-        let Situation { owners, has_nodes, refuses, starts_ms, mut unreachable } = situation();
+        let Situation { primaries, has_nodes, refuses, starts_ms, mut unreachable } = situation();
         let is_past = |time: Option<u64>| time.is_none_or(|time| now_ms >= time + SILENT_MS);
         let (is_silent, grants_nothing) =
             (is_past(self.service.heard_ms), is_past(self.service.granted_ms));
@@ -444,26 +444,26 @@ impl Monitor {
             Some(_) => None,
         };
         let is_troubled = trouble.is_some();
-        let mut living = owners.iter().filter(|(_, is_down)| !is_down);
+        let mut living = primaries.iter().filter(|(_, is_down)| !is_down);
         let (is_serving, cause) = match trouble {
             None if living.next().is_some() => (true, None),
             None if !has_nodes => (false, Some(Cause::NoNode)),
             None => (false, Some(Cause::AllDown)),
             Some(cause) if living.any(|(id, _)| self.reports_serving(*id, now_ms)) => {
-                // A new authority grants leases before the nodes' last ones have ended, so other causes are no problem.
+                // A new leader grants leases before the nodes' last ones have ended, so other causes are no problem.
                 (true, Some(cause).filter(|cause| matches!(cause, Cause::Silent | Cause::Refuses)))
             }
             Some(cause) => (false, Some(cause)),
         };
         self.service.set(is_serving, now_ms, cause);
         if is_troubled || !is_serving {
-            // Without news from the authority, it is not known which nodes are up.
+            // Without news from the leader, it is not known which nodes are up.
             unreachable.clear();
         }
         let last = self.service.unreachable.clone();
         let is_another = self.note_unreachable(now_ms, unreachable);
         let is_back = |node: &&Unreachable| {
-            !self.unreachable.contains_key(&node.id) && owners.contains(&(node.id, false))
+            !self.unreachable.contains_key(&node.id) && primaries.contains(&(node.id, false))
         };
         let back = last.iter().find(is_back).filter(|_| !is_troubled);
         let news = match back {
@@ -510,7 +510,7 @@ impl Monitor {
         Some(Change::Stopped)
     }
 
-    /// Updates an old status from the authority with what this member has heard itself since.
+    /// Updates an old status from the leader with what this member has heard itself since.
     pub(crate) fn amend(&self, now_ms: u64, own: NodeId, status: &mut Status) {
         for member in &mut status.members {
             if member.id == own {

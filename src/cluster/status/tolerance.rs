@@ -50,11 +50,11 @@ fn check<'a>(
     {
         return Err(format!("if {noun} {name} failed, the voters would have no majority"));
     }
-    for owner in table.owners() {
-        let address = &owner.address;
-        let own = domain(owner.id).ok_or_else(|| format!("the primary at {address} is down"))?;
+    for primary in table.primaries() {
+        let address = &primary.address;
+        let own = domain(primary.id).ok_or_else(|| format!("the primary at {address} is down"))?;
         let standby = table
-            .stream_from(owner.id)
+            .stream_from(primary.id)
             .filter(|it| it.is_in_sync)
             .and_then(|it| domain(it.standby.id));
         if standby.is_none_or(|other| other == own) {

@@ -196,7 +196,7 @@ impl Warning {
         Some(Warning::new(Self::OUTDATED_DUMP, text))
     }
 
-    /// Warns of owners without a standby in sync.
+    /// Warns of primaries without a standby in sync.
     pub(crate) fn of_unprotected(all: &Standbys) -> Option<Self> {
         let slots = Some(all.unprotected_slots).filter(|&slots| slots > 0)?;
         let alone = all.pairs.iter().filter(|pair| pair.slots > 0 && !pair.is_in_sync());
@@ -209,16 +209,16 @@ impl Warning {
             "if that lasts, check that the feature level is at least 1, and that the spare standby has over half the \
              maxmemory of the primary, and a port that the primary can reach"
         };
-        let owners = list(alone.map(|pair| pair.owner.as_str()).collect());
-        let text = format!("the {slots} slots at {owners} have no standby in sync: {advice}");
+        let primaries = list(alone.map(|pair| pair.primary.as_str()).collect());
+        let text = format!("the {slots} slots at {primaries} have no standby in sync: {advice}");
         Some(Warning::new(Self::NO_STANDBY, text))
     }
 
-    /// Warns of owners whose standby is in their own zone.
-    pub(crate) fn of_zones(owners: Vec<&str>) -> Option<Self> {
-        let owners = list(Some(owners).filter(|owners| !owners.is_empty())?);
+    /// Warns of primaries whose standby is in their own zone.
+    pub(crate) fn of_zones(primaries: Vec<&str>) -> Option<Self> {
+        let primaries = list(Some(primaries).filter(|primaries| !primaries.is_empty())?);
         let text = format!(
-            "primary and standby share a host or zone at {owners}, so one failure can take both: start a standby elsewhere"
+            "primary and standby share a host or zone at {primaries}, so one failure can take both: start a standby elsewhere"
         );
         Some(Warning::new(Self::SAME_ZONE, text))
     }

@@ -73,7 +73,7 @@ pub(crate) fn give(
 }
 
 /// Selects at most `most` slots of members with more than their quota (0 if they have none), and returns them with
-/// their owners. Starts with the members that have the largest surplus, and takes their last runs, so that runs stay
+/// their primaries. Starts with the members that have the largest surplus, and takes their last runs, so that runs stay
 /// long. `unwanted` slots are taken only if others do not suffice.
 pub(crate) fn take(
     table: &Table,
@@ -115,7 +115,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn free(table: &Table) -> Vec<Range<u16>> {
-        table.slots.iter().filter(|(_, slot)| slot.owner.is_none()).map(|(run, _)| run).collect()
+        table.slots.iter().filter(|(_, slot)| slot.primary.is_none()).map(|(run, _)| run).collect()
     }
 
     fn capacities(table: &Table) -> BTreeMap<u16, u64> {
@@ -131,12 +131,12 @@ mod tests {
             let taken = take(table, &quotas, most, &SlotSet::default());
             assert!(taken.iter().map(|(run, _)| run.len()).sum::<usize>() <= most.into());
             for (run, from) in &taken {
-                assert!(run.clone().all(|slot| table.slots.get(slot).owner == Some(*from)));
-                table.set_owner(run.clone(), None);
+                assert!(run.clone().all(|slot| table.slots.get(slot).primary == Some(*from)));
+                table.set_primary(run.clone(), None);
             }
             let given = give(&free(table), &table.shares(), &quotas);
             for (run, to) in &given {
-                table.set_owner(run.clone(), Some(*to));
+                table.set_primary(run.clone(), Some(*to));
             }
             if given.is_empty() {
                 assert!(taken.is_empty());
@@ -199,7 +199,7 @@ mod tests {
                         let number = numbers[at % numbers.len()];
                         table.epoch += 1;
                         let runs: Vec<_> = table.owned_by(number).map(|(run, _)| run).collect();
-                        runs.into_iter().for_each(|run| table.set_owner(run, None));
+                        runs.into_iter().for_each(|run| table.set_primary(run, None));
                         table.members.remove(&number);
                     }
                     Change::Resize(at, capacity) => {
@@ -213,7 +213,7 @@ mod tests {
                 prop_assert_eq!(settle(&mut table, most), lacking, "no slot moves twice");
                 assert_balanced(&table);
                 for slot in 0..SLOTS as u16 {
-                    let (from, to) = (before.slots.get(slot).owner, table.slots.get(slot).owner);
+                    let (from, to) = (before.slots.get(slot).primary, table.slots.get(slot).primary);
                     let Some(from) = from.filter(|from| Some(*from) != to) else { continue };
                     let was_over = !table.members.contains_key(&from) || before.shares()[&from] > quotas[&from];
                     prop_assert!(was_over, "slot {} left {}, which had not too many", slot, from);

@@ -30,21 +30,21 @@ fn successor(cluster: &ClusterHandle, view: &View, id: NodeId) -> Result<NodeId,
     if let Some(reason) = obstacle(cluster, view) {
         return Err(format!("no node can change its role now: {reason}"));
     }
-    if let Some((owner, _)) = view.table.stream_to(id) {
+    if let Some((primary, _)) = view.table.stream_to(id) {
         return Err(format!(
             "that is a standby: to make it take over, name its primary, {}",
-            owner.address
+            primary.address
         ));
     }
-    let owner = &view.table.member(id).ok_or("that node owns no slots")?.address;
+    let primary = &view.table.member(id).ok_or("that node owns no slots")?.address;
     match view.table.stream_from(id) {
         Some(stream) if stream.is_in_sync => Ok(stream.standby.id),
         Some(stream) => Err(format!(
-            "{}, the standby of {owner}, is not in sync yet: try again when `larder cluster status` shows that it is",
+            "{}, the standby of {primary}, is not in sync yet: try again when `larder cluster status` shows that it is",
             stream.standby.address
         )),
         None => Err(format!(
-            "{owner} has no standby: start a node with --standby and at least as much --maxmemory, or run \
+            "{primary} has no standby: start a node with --standby and at least as much --maxmemory, or run \
              `larder server` with --replicas 1 on several machines"
         )),
     }

@@ -197,7 +197,7 @@ pub(crate) fn end(
             Error::from(format!("OUTDATED {missing} {flushed}"))
         }
     })?;
-    // The reply waits for the standby and the logs, so the last owner keeps its keys until they have the ticket.
+    // The reply waits for the standby and the logs, so the last primary keeps its keys until they have the ticket.
     if let Some(node) = cx.server.node() {
         node.note_tickets(&cluster.imports, false);
         node.reply_durably(cx.session);

@@ -1,6 +1,6 @@
 //! `LARDER LEAVE`: makes a node give its slots to others and stop, unless keys would be lost or evicted.
 //!
-//! In a cluster the authority decides, which knows all nodes that are leaving (`coordinator/commands/leaving.rs`).
+//! In a cluster the leader decides, which knows all nodes that are leaving (`coordinator/commands/leaving.rs`).
 
 use super::NO_MEMBER;
 use crate::cluster::{
@@ -111,9 +111,9 @@ fn is_forced(args: Args<'_>) -> Result<bool, Error> {
     }
 }
 
-/// Returns whether the authority has to decide on this request: FORCE removes any node, and while no slot can move,
+/// Returns whether the leader has to decide on this request: FORCE removes any node, and while no slot can move,
 /// only a node without slots can leave. FORCE does not remove every server that is gone.
-pub(crate) fn needs_authority(cluster: &ClusterHandle, args: Args<'_>) -> bool {
+pub(crate) fn needs_leader(cluster: &ClusterHandle, args: Args<'_>) -> bool {
     is_forced(args).is_ok_and(|is_forced| !is_forced || is_gone(&cluster.machines(), args.at(2)))
         && obstacle(cluster, &cluster.view()).is_none()
 }
@@ -127,12 +127,12 @@ fn is_gone(machines: &[Machine], name: &[u8]) -> bool {
 /// several primaries. There are none if a server without a primary, such as a replacement, can take one over.
 fn surplus_candidates(machines: &[Machine]) -> impl Iterator<Item = &String> {
     let servers = move || machines.iter().filter(|it| it.is_server);
-    let extra: usize = servers().map(|it| usize::from(it.owners.saturating_sub(1))).sum();
-    let vacant = servers().filter(|it| it.state == "up" && it.owners == 0).count();
-    servers().filter(move |it| extra > vacant && it.owners > 1).flat_map(|it| &it.nodes)
+    let extra: usize = servers().map(|it| usize::from(it.primaries.saturating_sub(1))).sum();
+    let vacant = servers().filter(|it| it.state == "up" && it.primaries == 0).count();
+    servers().filter(move |it| extra > vacant && it.primaries > 1).flat_map(|it| &it.nodes)
 }
 
-/// Makes a node leave. `memory` says how much memory the nodes use; only the authority knows that.
+/// Makes a node leave. `memory` says how much memory the nodes use; only the leader knows that.
 ///
 /// # Errors
 ///
@@ -225,7 +225,7 @@ pub(crate) fn remove_node(
 /// Returns why no slot can move, if so.
 pub(super) fn obstacle(cluster: &ClusterHandle, view: &View) -> Option<String> {
     let service = cluster.service_report();
-    if !service.serving || !service.authority_heard {
+    if !service.serving || !service.leader_heard {
         return Some(service.problem);
     }
     view.status.as_ref()?.obstacle()
@@ -278,16 +278,16 @@ fn without_room(caches: &Caches, leaving: &BTreeSet<NodeId>) -> Option<Full> {
     full.filter(|full| full.part > full.free).min_by_key(|full| full.evicts)
 }
 
-/// Finds the one node of this name for which slots may wait: an owner that is down, or its standby.
+/// Finds the one node of this name for which slots may wait: a primary that is down, or its standby.
 fn awaited(view: &View, wanted: &str) -> Option<NodeId> {
-    let down = view.table.members.values().filter(|owner| view.down.contains(&owner.id));
-    let is_meant = |owner: &&Member| {
-        let standby = view.table.stream_from(owner.id).map(|stream| &stream.standby);
-        [*owner].into_iter().chain(standby).any(|node| node.id.is_meant(&node.address, wanted))
+    let down = view.table.members.values().filter(|primary| view.down.contains(&primary.id));
+    let is_meant = |primary: &&Member| {
+        let standby = view.table.stream_from(primary.id).map(|stream| &stream.standby);
+        [*primary].into_iter().chain(standby).any(|node| node.id.is_meant(&node.address, wanted))
     };
     let found: Vec<_> = down.filter(is_meant).collect();
     match found[..] {
-        [owner] if view.table.has_tenures() => Some(owner.id),
+        [primary] if view.table.has_tenures() => Some(primary.id),
         _ => None,
     }
 }
@@ -300,7 +300,7 @@ pub(super) fn find_node(view: &View, wanted: &str) -> Result<NodeId, Error> {
     }) {
         let group = view.status.as_ref().and_then(|status| status.group.as_ref());
         let has_others = group.is_some_and(|group| group.voters.len() > 1);
-        let what = if other.is_authority && !has_others {
+        let what = if other.is_leader && !has_others {
             "is the leader, a coordinator: it has no slots to hand over, and nothing is served while it is down"
         } else {
             "is a coordinator: it has no slots to hand over"
@@ -379,10 +379,10 @@ mod tests {
     #[test]
     fn no_primary_is_given_up_if_a_replacement_can_take_it() {
         let candidates = |servers: &[(&str, u16)]| {
-            let server = |&(state, owners): &(&str, u16)| Machine {
+            let server = |&(state, primaries): &(&str, u16)| Machine {
                 is_server: true,
                 state: state.to_owned(),
-                owners,
+                primaries,
                 nodes: vec![String::new(); 2],
                 ..Machine::default()
             };

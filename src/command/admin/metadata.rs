@@ -141,7 +141,7 @@ pub(crate) fn config_set(
     check_features(cx.server, &changes)?;
     let edit = edit_of(cx.server, &changes);
     super::config::set(cx, args, reply)?;
-    // This is part of a transaction, which has reached the nodes, and cannot wait for the authority.
+    // This is part of a transaction, which has reached the nodes, and cannot wait for the leader.
     drop(edit.map(|edit| cx.server.metadata.submit(edit)));
     Ok(())
 }

@@ -33,8 +33,8 @@ struct Node {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Duty {
-    Owner,
-    /// The standby of this owner.
+    Primary,
+    /// The standby of this primary.
     Filling(NodeId),
     InSync(NodeId),
     Spare,
@@ -45,11 +45,11 @@ impl Node {
         Node { member, runs: Vec::new(), epoch, is_down: false, duty, offset: 0 }
     }
 
-    /// Returns the owner of a standby.
-    fn owner(&self) -> Option<NodeId> {
+    /// Returns the primary of a standby.
+    fn primary(&self) -> Option<NodeId> {
         match self.duty {
-            Duty::Filling(owner) | Duty::InSync(owner) => Some(owner),
-            Duty::Owner | Duty::Spare => None,
+            Duty::Filling(primary) | Duty::InSync(primary) => Some(primary),
+            Duty::Primary | Duty::Spare => None,
         }
     }
 
@@ -87,8 +87,9 @@ impl Topology {
                     };
                     Node::new(stream.standby.clone(), epoch, duty)
                 });
-                let owner = Node { runs, is_down, ..Node::new(member.clone(), epoch, Duty::Owner) };
-                std::iter::once(owner).chain(standby)
+                let primary =
+                    Node { runs, is_down, ..Node::new(member.clone(), epoch, Duty::Primary) };
+                std::iter::once(primary).chain(standby)
             })
             .collect();
         // A node always lists itself. Otherwise, clients could not tell which node they are connected to.
@@ -98,12 +99,12 @@ impl Topology {
             nodes.push(Node::new(
                 member,
                 0,
-                if own.is_standby { Duty::Spare } else { Duty::Owner },
+                if own.is_standby { Duty::Spare } else { Duty::Primary },
             ));
         }
         let pair = [Some(cluster.id), own.partner.as_ref().map(|partner| partner.id)];
         for node in nodes.iter_mut().filter(|node| pair.contains(&Some(node.member.id))) {
-            let is_own_standby = node.owner() == Some(cluster.id);
+            let is_own_standby = node.primary() == Some(cluster.id);
             node.offset = if is_own_standby { own.stream.acknowledged } else { own.stream.offset };
         }
         let fence = cluster.fences.as_ref().map(|fences| fences.current());
@@ -115,7 +116,8 @@ impl Topology {
     pub(super) fn alone(run_id: &str, address: String) -> Self {
         let id = run_id.parse().unwrap_or(NodeId([0; 20]));
         let member = Member { id, address, capacity: 0 };
-        let node = Node { runs: vec![(0, SLOTS as u16 - 1)], ..Node::new(member, 1, Duty::Owner) };
+        let node =
+            Node { runs: vec![(0, SLOTS as u16 - 1)], ..Node::new(member, 1, Duty::Primary) };
         let table = Table { epoch: 1, ..Table::default() };
         let view = Arc::new(View { table, ..View::default() });
         Topology { view, myself: id, serves: true, nodes: vec![node] }
@@ -129,7 +131,7 @@ impl Topology {
     ) -> Self {
         let master = all.first().map_or(myself, |(it, _)| it.id);
         let node = |(Endpoint { id, address, .. }, is_up): (Endpoint, bool)| {
-            let duty = if id == master || !is_up { Duty::Owner } else { Duty::InSync(master) };
+            let duty = if id == master || !is_up { Duty::Primary } else { Duty::InSync(master) };
             let runs = Vec::from_iter((id == master).then_some((0, SLOTS as u16 - 1)));
             Node {
                 runs,
@@ -149,20 +151,21 @@ impl Topology {
     /// Returns the id of this node's shard. That of a pair comes from the member number, which a takeover keeps.
     pub(super) fn shard_id(&self) -> String {
         let table = &self.view.table;
-        let owner = table.stream_to(self.myself).map_or(self.myself, |(owner, _)| owner.id);
-        let number = table.number(owner).filter(|_| table.has_pairs());
-        number.map_or_else(|| owner.to_string(), |number| format!("{:040x}", u32::from(number) + 1))
+        let primary = table.stream_to(self.myself).map_or(self.myself, |(primary, _)| primary.id);
+        let number = table.number(primary).filter(|_| table.has_pairs());
+        number
+            .map_or_else(|| primary.to_string(), |number| format!("{:040x}", u32::from(number) + 1))
     }
 
-    fn standbys_of(&self, owner: &Node) -> impl Iterator<Item = &Node> + Clone {
-        self.nodes.iter().filter(|node| node.owner() == Some(owner.member.id))
+    fn standbys_of(&self, primary: &Node) -> impl Iterator<Item = &Node> + Clone {
+        self.nodes.iter().filter(|node| node.primary() == Some(primary.member.id))
     }
 
     /// Returns the lines of CLUSTER REPLICAS.
     pub(super) fn replicas(&self, id: &[u8]) -> Result<Vec<String>, Error> {
-        let owner = self.find(id).filter(|node| node.duty == Duty::Owner);
-        let owner = owner.ok_or(Error::new("ERR The specified node is not a master"))?;
-        Ok(self.standbys_of(owner).map(|node| self.line(node)).collect())
+        let primary = self.find(id).filter(|node| node.duty == Duty::Primary);
+        let primary = primary.ok_or(Error::new("ERR The specified node is not a master"))?;
+        Ok(self.standbys_of(primary).map(|node| self.line(node)).collect())
     }
 
     /// Returns whether a node has this id.
@@ -220,9 +223,11 @@ impl Topology {
             })
             .collect();
         let (id, epoch) = (node.member.id, node.epoch);
-        let role = if node.duty == Duty::Owner { "master" } else { "slave" };
-        let owner = node.owner().map_or_else(|| "-".to_owned(), |owner| owner.to_string());
-        format!("{id} {host}:{port}@{bus} {myself}{role}{fail} {owner} 0 0 {epoch} {link}{runs}\n")
+        let role = if node.duty == Duty::Primary { "master" } else { "slave" };
+        let primary = node.primary().map_or_else(|| "-".to_owned(), |primary| primary.to_string());
+        format!(
+            "{id} {host}:{port}@{bus} {myself}{role}{fail} {primary} 0 0 {epoch} {link}{runs}\n"
+        )
     }
 
     /// Writes the reply to CLUSTER SLOTS.
@@ -252,9 +257,9 @@ impl Topology {
 
     /// Writes the reply to CLUSTER SHARDS. `has_tls` tells whether a port is for TLS.
     pub(super) fn shards(&self, has_tls: impl Fn(u16) -> bool, reply: &mut Reply<'_>) {
-        let owners = self.nodes.iter().filter(|node| node.duty == Duty::Owner);
-        reply.array(owners.clone().count());
-        for node in owners {
+        let primaries = self.nodes.iter().filter(|node| node.duty == Duty::Primary);
+        reply.array(primaries.clone().count());
+        for node in primaries {
             reply.map(2);
             reply.bulk(b"slots");
             reply.array(2 * node.runs.len());
@@ -274,7 +279,7 @@ impl Topology {
     fn shard_node(&self, node: &Node, has_tls: bool, reply: &mut Reply<'_>) {
         let (host, port) = node.member.host_and_port();
         let is_online = !node.is_down && (self.serves || node.member.id != self.myself);
-        let role = if node.duty == Duty::Owner { "master" } else { "replica" };
+        let role = if node.duty == Duty::Primary { "master" } else { "replica" };
         reply.map(7 + usize::from(has_tls));
         reply.bulk(b"id");
         reply.bulk(node.member.id.to_string().as_bytes());
@@ -290,7 +295,7 @@ impl Topology {
         }
         reply.bulk(b"replication-offset");
         // Clients take a replica with the offset 0 for one that has no keys yet.
-        let has_keys = matches!(node.duty, Duty::Owner | Duty::InSync(_));
+        let has_keys = matches!(node.duty, Duty::Primary | Duty::InSync(_));
         reply.int(node.offset.max(has_keys.into()) as i64);
         reply.bulk(b"health");
         let health = match node.duty {

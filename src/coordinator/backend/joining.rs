@@ -1,4 +1,4 @@
-//! Connects to nodes that want to join, for the authority, which gives slots only to nodes that coordinators can reach
+//! Connects to nodes that want to join, for the leader, which gives slots only to nodes that coordinators can reach
 //! (`cluster/ports.rs`). Once a node has joined, the links to it use the same control link.
 
 use super::control::Control;
@@ -21,7 +21,7 @@ struct Check {
     has_reported: Rc<Cell<bool>>,
 }
 
-/// Connects to the nodes that the authority names, and reports the results. `control` opens the control link to a node.
+/// Connects to the nodes that the leader names, and reports the results. `control` opens the control link to a node.
 pub(crate) async fn follow(
     mut ports: watch::Receiver<Option<Ports>>,
     cluster: Arc<ClusterHandle>,

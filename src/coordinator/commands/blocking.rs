@@ -130,7 +130,7 @@ impl Coordinator {
         if request.numbers().any(|key| matches!(node(key), Err(Stop::Wait)))
             && !self.router.is_overdue(since, Timestamp::now())
         {
-            return Some(self.park(call, since));
+            return Some(self.await_table(call, since));
         }
         let held = args.payload_len() + Waits::KEY_BYTES * request.numbers().len();
         let awaited = awaited(found, args);
@@ -297,7 +297,7 @@ impl Waiting {
             if link.is_none() || self.delegate().is_none() {
                 watched = watch(&self.router, &self.blocked, watched);
             }
-            // The slot of a key has no owner at the moment, its node has returned the request, or the last id of a stream
+            // The slot of a key has no primary at the moment, its node has returned the request, or the last id of a stream
             // is not known yet.
             let polls = watched.iter().any(Option::is_none);
             let claims =
@@ -374,7 +374,7 @@ impl Waiting {
                     }
                     _ if self.is_over() => return None,
                     Ok(node) => node,
-                    // The slot has no owner at the moment. The next table will name one.
+                    // The slot has no primary at the moment. The next table will name one.
                     Err(Stop::Wait) => break None,
                     Err(Stop::Fail(error)) => return Some(encode_error(&error)),
                 };

@@ -72,7 +72,7 @@ impl Coordinator {
                 stages,
             );
         }
-        if self.moves_watch_to_lane(call) {
+        if self.moves_watch_to_link(call) {
             call.session.queue = Some(Box::new(queue));
             return Outcome::Wait;
         }
@@ -80,7 +80,7 @@ impl Coordinator {
             *call.pending = None;
             return Self::cancel(call);
         }
-        let spans_nodes = self.router.spans_nodes(&queue, watching::lanes(call.session));
+        let spans_nodes = self.router.spans_nodes(&queue, watching::dedicated_links(call.session));
         // A client that has just received a large reply is expected to get another one.
         let bytes = queue.bytes.max(call.replies.borrow().recent());
         let class = Class::of_all(bytes, queued(&queue).map(|(found, _)| found));
@@ -88,7 +88,7 @@ impl Coordinator {
         // the links.
         let overtakes = call.replies.borrow().waiting() > 0
             && (spans_nodes
-                || watching::lanes(call.session).is_some()
+                || watching::dedicated_links(call.session).is_some()
                 || queued(&queue).any(|(found, _)| subscribing::concerns(found)));
         if overtakes || !Self::is_in_turn(call, class) {
             call.session.queue = Some(Box::new(queue));
@@ -121,7 +121,7 @@ impl Coordinator {
         let (mut transaction, mut parts) = match planned {
             Ok(planned) => planned,
             Err(Stop::Wait) if !self.router.is_overdue(since, Timestamp::now()) => {
-                self.router.park(call.session.client.clone(), since);
+                self.router.await_table(call.session.client.clone(), since);
                 return hold(call, queue, Retry::Slots { since });
             }
             Err(Stop::Wait) => return call.reject_request(Error::CLUSTER_DOWN),
@@ -130,18 +130,20 @@ impl Coordinator {
         let (is_quiet, client) = (call.session.is_quiet, call.session.client.id);
         let choice =
             LinkChoice { proto: call.session.proto(), class, started: since, is_quiet, client };
-        let lanes = watching::lanes(call.session);
-        if lanes.is_some_and(|lanes| lanes.epoch != self.router.routes().table().epoch()) {
+        let dedicated_links = watching::dedicated_links(call.session);
+        if dedicated_links.is_some_and(|dedicated_links| {
+            dedicated_links.epoch != self.router.routes().table().epoch()
+        }) {
             // The watched keys may have changed under another table.
             return Self::cancel(call);
         }
-        if let Some(lanes) = lanes {
-            Self::add_checks(lanes, &mut transaction, &mut parts);
+        if let Some(dedicated_links) = dedicated_links {
+            Self::add_checks(dedicated_links, &mut transaction, &mut parts);
         }
         // A client that watches keys has its own connections to their nodes, where this may come too late.
         self.router.send_libraries(&parts, choice, &queue);
         let one_by_one =
-            lanes.is_some() || (parts.len() > 1 && self.may_refuse(&parts, call.started));
+            dedicated_links.is_some() || (parts.len() > 1 && self.may_refuse(&parts, call.started));
         if !one_by_one && !transaction.has_local() {
             for (found, args) in queued(&queue) {
                 call.server.show(call.session, found.row, args);
@@ -152,9 +154,10 @@ impl Coordinator {
             self.router.scatter(sink, choice, parts);
             return Outcome::Pending;
         }
-        let lanes = watching::take_lanes(call.session);
+        let dedicated_links = watching::take_dedicated_links(call.session);
         let (client, planned) = (&call.session.client, (transaction, parts));
-        let stages = Stages::new((&self.router, client), (choice, lanes), planned, one_by_one);
+        let stages =
+            Stages::new((&self.router, client), (choice, dedicated_links), planned, one_by_one);
         self.go_on(call, queue, since, stages)
     }
 

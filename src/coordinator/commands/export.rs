@@ -35,8 +35,8 @@ impl Nodes {
         match (&*self.settings, self.server.cluster_handle()) {
             (_, Some(cluster)) => {
                 let view = cluster.view();
-                let owners = view.table.owners();
-                owners.map(|node| (Some(node.id), node.address.clone(), all.clone())).collect()
+                let primaries = view.table.primaries();
+                primaries.map(|node| (Some(node.id), node.address.clone(), all.clone())).collect()
             }
             (Settings::List { table, .. }, None) => {
                 let slots_of = |addr| table.slots_of(addr).map(|it| *it.start()..it.end() + 1);

@@ -1,11 +1,11 @@
-//! `LARDER LEAVE` at a coordinator. Only the authority decides whether a node can leave without loss of keys: requests
+//! `LARDER LEAVE` at a coordinator. Only the leader decides whether a node can leave without loss of keys: requests
 //! at several coordinators could otherwise remove nodes that were to take over each other's keys. The others pass the
-//! request on to it. The authority first asks all nodes how much memory they use.
+//! request on to it. The leader first asks all nodes how much memory they use.
 
 use super::Retry;
 use super::peers::{Peer, Task, ask, encoded};
 use crate::cluster::ClusterHandle;
-use crate::command::{Found, Memory, needs_authority, remove_node};
+use crate::command::{Found, Memory, needs_leader, remove_node};
 use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::text_of;
@@ -26,36 +26,31 @@ const NOBODY: Error = Error::new(
 
 /// What a coordinator needs for its reply.
 pub(super) enum Answer {
-    /// The reply of the authority.
+    /// The reply of the leader.
     Reply(BytesMut),
-    /// This coordinator is the authority. The memory that the nodes use.
+    /// This coordinator is the leader. The memory that the nodes use.
     Memory(Memory),
 }
 
 impl Coordinator {
-    /// Executes a command on which the authority decides.
-    pub(super) fn ask_authority(
-        &self,
-        call: &mut Call<'_>,
-        found: Found,
-        args: Args<'_>,
-    ) -> Outcome {
+    /// Executes a command on which the leader decides.
+    pub(super) fn ask_leader(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         let cluster = call.server.cluster_handle().cloned();
         let is_pending = call.pending.is_some();
-        let Some(cluster) = cluster.filter(|cluster| is_pending || needs_authority(cluster, args))
+        let Some(cluster) = cluster.filter(|cluster| is_pending || needs_leader(cluster, args))
         else {
             return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
         };
         let patience =
             Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
-        // If the authority has just changed, coordinators could pass the request on in circles.
+        // If the leader has just changed, coordinators could pass the request on in circles.
         let is_passed_on = call.session.is_internal();
-        let task = if let Some(Retry::Authority(task)) = Retry::take(call) {
+        let task = if let Some(Retry::Leader(task)) = Retry::take(call) {
             task
         } else {
             let request = encoded(args);
             Task::spawn(call, async move {
-                match authority(&cluster) {
+                match leader(&cluster) {
                     Some(peer) if peer.id == cluster.id => {
                         ask_nodes(&cluster, patience).await.map(Answer::Memory)
                     }
@@ -66,7 +61,7 @@ impl Coordinator {
                 }
             })
         };
-        let done = match task.result(call, Retry::Authority) {
+        let done = match task.result(call, Retry::Leader) {
             Ok(Answer::Memory(memory)) => remove_node(call.server, args, Some(&memory)),
             Ok(Answer::Reply(reply)) if reply.starts_with(b"-") => {
                 Err(Error::from(text_of(&reply)))
@@ -82,25 +77,25 @@ impl Coordinator {
     }
 }
 
-/// Returns the authority, if there is one.
-fn authority(cluster: &ClusterHandle) -> Option<Peer> {
+/// Returns the leader, if there is one.
+fn leader(cluster: &ClusterHandle) -> Option<Peer> {
     let view = cluster.view();
-    let authority = view.status.as_ref()?.members.iter().find(|member| member.is_authority)?;
-    Some(Peer { id: authority.id, addr: authority.address.clone() })
+    let leader = view.status.as_ref()?.members.iter().find(|member| member.is_leader)?;
+    Some(Peer { id: leader.id, addr: leader.address.clone() })
 }
 
 async fn pass_on(
     cluster: &ClusterHandle,
-    authority: &Peer,
+    leader: &Peer,
     request: &[u8],
     patience: Duration,
 ) -> Result<Answer, Error> {
-    // The authority waits as long for the nodes.
-    match ask(cluster, authority, request, 2 * patience).await {
+    // The leader waits as long for the nodes.
+    match ask(cluster, leader, request, 2 * patience).await {
         Ok(answer) => Ok(Answer::Reply(answer.reply)),
         Err(error) => Err(Error::from(format!(
             "ERR the leader at {} cannot be asked whether the node may leave: {error:#}. Send the request there",
-            authority.addr
+            leader.addr
         ))),
     }
 }

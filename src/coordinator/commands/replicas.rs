@@ -1,5 +1,5 @@
 //! WAIT and WAITAOF at a coordinator. It does not know where a client has written, so it counts a standby or a log only if
-//! all slots have one. The owners must confirm that: the table may be out of date.
+//! all slots have one. The primaries must confirm that: the table may be out of date.
 
 use crate::cluster::SLOTS;
 use crate::command::{Copies, Found, is_logging};

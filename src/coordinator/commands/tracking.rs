@@ -229,7 +229,7 @@ impl Coordinator {
         let waits = writes && found.row.run.wait.is_some();
         let own = (has_keys && !waits).then(|| self.own_for(call, writes)).flatten();
         let is_local =
-            matches!(found.row.route, Route::Local | Route::Coordinators(_) | Route::Authority);
+            matches!(found.row.route, Route::Local | Route::Coordinators(_) | Route::Leader);
         if !is_local && !Self::switch_to(call, own.is_some()) {
             return Outcome::Wait;
         }

@@ -49,7 +49,7 @@ impl Tracker {
         self.follower.borrow().client.id
     }
 
-    /// Has the local nodes of a table notify the client directly. A standby would repeat what its owner reports.
+    /// Has the local nodes of a table notify the client directly. A standby would repeat what its primary reports.
     pub(crate) fn follow_local_nodes(&self, server: &Server, table: &SlotTable) {
         let Some(follower) = server.tracking.get(self.client()) else { return };
         for node in server.local_nodes() {

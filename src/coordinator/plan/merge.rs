@@ -41,7 +41,7 @@ pub(crate) enum Join {
     /// A call of SCAN at the node with this index in a fixed list.
     Cursor { node: usize, is_last: bool },
     /// SLOWLOG GET: at most `count` entries, from nodes with these addresses and numbers.
-    Slowlog { count: usize, nodes: Vec<(String, u16)>, is_alone: bool },
+    Slowlog { count: usize, nodes: Vec<(String, u16)>, has_one_node: bool },
     /// HOTKEYS GET or STOP.
     HotKeys,
     /// A subcommand of LATENCY.
@@ -159,8 +159,8 @@ pub(crate) fn merged(join: &Join, proto: Proto, keys: &[Vec<u32>], replies: &[No
         }
         Join::Merge { merge, .. } => rules::merge(*merge, &good, proto, &mut out),
         Join::Cursor { node, is_last } => rules::cursor(*node, *is_last, &good, &mut out),
-        Join::Slowlog { count, nodes, is_alone } => {
-            rules::slowlog(*count, nodes, *is_alone, &good, &mut out)
+        Join::Slowlog { count, nodes, has_one_node } => {
+            rules::slowlog(*count, nodes, *has_one_node, &good, &mut out)
         }
         Join::HotKeys => hotkeys::merge(&good, proto, &mut out),
         Join::Latency(how) => latency::merge(how, &good, proto, &mut out),

@@ -147,7 +147,7 @@ pub(crate) struct Transaction {
 ///
 /// # Errors
 ///
-/// A slot has no owner at the moment, a required node is down, or the keys of a command must be in one slot, but are
+/// A slot has no primary at the moment, a required node is down, or the keys of a command must be in one slot, but are
 /// not.
 pub(crate) fn plan(
     server: &Server,

@@ -2,7 +2,7 @@
 
 use super::merge::Join;
 use super::{Part, Planned, Stop};
-use crate::cluster::{NODES_MAX, Owner, SlotTable};
+use crate::cluster::{NODES_MAX, Primary, SlotTable};
 use crate::command::{scan_bytes_max, scan_cursor};
 use crate::resp::raw::{elements, first_line, header, text};
 use crate::resp::{Args, ArgsBuf, parse_int, put_bulk};
@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 
 /// Plans a call of SCAN. `node_of` maps slots to nodes.
 ///
-/// In a cluster, the cursor names a slot, and the call goes to its current owner (`command/slot_scan.rs`). In a fixed
+/// In a cluster, the cursor names a slot, and the call goes to its current primary (`command/slot_scan.rs`). In a fixed
 /// list, the cursor is that of a node, times [`NODES_MAX`], plus the index of the node.
 pub(in crate::coordinator) fn cursor(
     table: &SlotTable,
@@ -84,8 +84,8 @@ impl Scan {
             return false;
         };
         let node_at = |cursor| match table.is_fixed_list() {
-            true => Owner::Node((cursor % NODES_MAX as u64) as usize),
-            false => table.owner(SlotCursor::slot_of(cursor)),
+            true => Primary::Node((cursor % NODES_MAX as u64) as usize),
+            false => table.primary(SlotCursor::slot_of(cursor)),
         };
         let has_reached_next = next != 0 && node_at(next) != node_at(self.cursor);
         (self.cursor, self.count, self.left) = (next, self.count + count, self.left - count);

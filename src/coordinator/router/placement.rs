@@ -1,7 +1,7 @@
 //! Decides which requests a local node executes without a link (`node/local.rs`).
 
 use super::Router;
-use super::lane::Lanes;
+use super::dedicated::DedicatedLinks;
 use super::scope::{Scope, concerns_all};
 use crate::cluster::slot_of;
 use crate::command::{Found, Route, flag, queued};
@@ -17,7 +17,7 @@ pub(crate) enum Place {
     Local(usize),
     /// At one node of another process.
     Remote,
-    /// At the coordinator or at several nodes, or its slot has no owner now.
+    /// At the coordinator or at several nodes, or its slot has no primary now.
     Other,
 }
 
@@ -80,19 +80,26 @@ impl Router {
             .all(|(found, args)| is_plain(found) && self.place(found, args) == Place::Remote)
     }
 
-    /// Returns the local node that watches all keys of these lanes, unless the table has changed since.
-    pub(in crate::coordinator) fn watcher(&self, lanes: &Lanes) -> Option<usize> {
-        lanes.local.filter(|_| lanes.epoch == self.routes().table().epoch())
+    /// Returns the local node that watches all keys of these dedicated links, unless the table has changed since.
+    pub(in crate::coordinator) fn watcher(
+        &self,
+        dedicated_links: &DedicatedLinks,
+    ) -> Option<usize> {
+        dedicated_links.local.filter(|_| dedicated_links.epoch == self.routes().table().epoch())
     }
 
-    /// Returns the local node that can execute a whole transaction, with the keys that `lanes` watch.
+    /// Returns the local node that can execute a whole transaction, with the keys that `dedicated_links` watch.
     pub(in crate::coordinator) fn node_of_queue(
         &self,
         queue: &Queue,
-        lanes: Option<&Lanes>,
+        dedicated_links: Option<&DedicatedLinks>,
     ) -> Option<usize> {
         let sole = self.sole();
-        let mut node = if let Some(lanes) = lanes { Some(self.watcher(lanes)?) } else { sole };
+        let mut node = if let Some(dedicated_links) = dedicated_links {
+            Some(self.watcher(dedicated_links)?)
+        } else {
+            sole
+        };
         for (found, args) in queued(queue) {
             // A node cannot return a script within a transaction, and has other cursors for SCAN.
             if found.row.run.runs.is_some() && sole.is_none() || found.row.route == Route::Cursor {

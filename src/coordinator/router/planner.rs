@@ -38,7 +38,7 @@ impl Router {
         if needs_all && routes.awaits_any_takeover() {
             return Err(Stop::Wait);
         }
-        // No node shows the keys of a slot that is between two owners.
+        // No node shows the keys of a slot that is between two primaries.
         if all && plan::reads_all_keys(found) && table.has_unassigned() {
             return Err(Stop::Wait);
         }
@@ -50,11 +50,11 @@ impl Router {
                 Stop::Fail(Error::CLUSTER_DOWN)
             });
         }
-        let is_alone = || self.server.process.is_server() && table.nodes().len() == 1;
+        let has_one_node = || self.server.process.is_server() && table.nodes().len() == 1;
         let planned = match found.row.route {
             Route::Local
             | Route::Coordinators(_)
-            | Route::Authority
+            | Route::Leader
             | Route::Transaction
             | Route::Watch
             | Route::Subscribe
@@ -96,7 +96,7 @@ impl Router {
                 return Ok(Planned::Local);
             }
             // A lone server replies like one Redis, without the address of its node.
-            Route::AllNodes(Merge::Texts | Merge::LatencyLatest) if is_alone() => {
+            Route::AllNodes(Merge::Texts | Merge::LatencyLatest) if has_one_node() => {
                 Planned::Parts(vec![Part::whole(0, db, args)], Join::Whole)
             }
             Route::AllNodes(merge) if latency::has(merge) => {
@@ -114,7 +114,7 @@ impl Router {
                 let parts = (0..table.nodes().len()).map(|node| Part::whole(node, db, args));
                 Planned::Parts(parts.collect(), Join::HotKeys)
             }
-            Route::AllNodes(merge) => plan::all_nodes(table, is_alone(), db, args, merge)?,
+            Route::AllNodes(merge) => plan::all_nodes(table, has_one_node(), db, args, merge)?,
             Route::Cursor => plan::cursor(table, node_of, db, args)?,
             Route::LocalAndNodes(merge) => {
                 // Otherwise, the change would be applied only partly.
@@ -151,7 +151,7 @@ impl Router {
         Ok(Some(first))
     }
 
-    /// Returns the nodes that are down, according to the authority or to the links.
+    /// Returns the nodes that are down, according to the leader or to the links.
     fn down_nodes(&self, routes: &Routes) -> Vec<ListedNode> {
         let mut down: Vec<ListedNode> = Vec::new();
         if let Some(cluster) = self.server.cluster_handle() {

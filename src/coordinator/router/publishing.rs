@@ -26,8 +26,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends a message to the node that has to publish it.
 pub(crate) fn publish(router: &Router, Message { channel, text, receipt }: Message) {
-    let owner = router.routes().owner(slot_of(&channel));
-    if let Some(node) = owner {
+    let primary = router.routes().primary(slot_of(&channel));
+    if let Some(node) = primary {
         send(router, node, &[b"PUBLISH", &channel, &text], Sink::Receipt(Some(receipt)));
     }
 }
@@ -38,7 +38,7 @@ pub(crate) async fn report_losses(router: Rc<Router>, server: Arc<Server>) {
     loop {
         let mut by_node: BTreeMap<usize, Vec<u16>> = BTreeMap::new();
         for slot in outbox.lost().await {
-            match router.routes().owner(slot) {
+            match router.routes().primary(slot) {
                 Some(node) => by_node.entry(node).or_default().push(slot),
                 None => outbox.note_lost(slot),
             }

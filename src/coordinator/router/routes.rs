@@ -1,8 +1,8 @@
 //! The slot table that a worker uses, and the links to the nodes of the table.
 
-use crate::cluster::{NodeId, Owner, SLOTS, SlotTable};
+use crate::cluster::{NodeId, Primary, SLOTS, SlotTable};
 use crate::coordinator::backend::control::Control;
-use crate::coordinator::backend::lane_pool::LanePool;
+use crate::coordinator::backend::dedicated_pool::DedicatedPool;
 use crate::coordinator::link::Link;
 use crate::coordinator::link::blocked::BlockedLink;
 use crate::coordinator::link::class::Class;
@@ -40,7 +40,7 @@ struct Links {
     /// Notifies about keys that clients are blocked on.
     blocked: Rc<BlockedLink>,
     /// Unused connections for clients that need their own.
-    lane_pool: Rc<LanePool>,
+    dedicated_pool: Rc<DedicatedPool>,
     /// Carries transactions across nodes.
     parts: Rc<ParticipantLink>,
     /// What the table says.
@@ -73,7 +73,7 @@ fn key(table: &SlotTable, index: usize) -> (Option<NodeId>, &str) {
 }
 
 fn is_on_first_node(table: &SlotTable) -> bool {
-    (0..SLOTS as u16).all(|slot| matches!(table.owner(slot), Owner::Node(0)))
+    (0..SLOTS as u16).all(|slot| matches!(table.primary(slot), Primary::Node(0)))
 }
 
 /// Returns whether the same node has all slots in two tables, with no other table between them.
@@ -145,7 +145,7 @@ impl Routes {
                     slow,
                     large,
                     blocked,
-                    lane_pool: Rc::default(),
+                    dedicated_pool: Rc::default(),
                     parts,
                     is_in_takeover: false,
                 }
@@ -210,19 +210,19 @@ impl Routes {
     }
 
     /// Returns the node that owns a slot, whether or not requests wait for it.
-    pub(crate) fn owner(&self, slot: u16) -> Option<usize> {
-        match self.table().owner(slot) {
-            Owner::Node(node) => Some(node),
-            Owner::Unassigned | Owner::Nobody => None,
+    pub(crate) fn primary(&self, slot: u16) -> Option<usize> {
+        match self.table().primary(slot) {
+            Primary::Node(node) => Some(node),
+            Primary::Unassigned | Primary::Nobody => None,
         }
     }
 
-    /// Returns whether the next table takes a slot from its owner.
+    /// Returns whether the next table takes a slot from its primary.
     #[inline]
     pub(crate) fn is_about_to_move(&self, slot: u16) -> bool {
         self.next.as_ref().is_some_and(|next| {
             next.has_moved(slot, &self.table)
-                || next.has_pairs() && next.owner(slot) == Owner::Unassigned
+                || next.has_pairs() && next.primary(slot) == Primary::Unassigned
         })
     }
 
@@ -254,8 +254,8 @@ impl Routes {
     }
 
     /// Returns the unused connections to a node for clients that need their own.
-    pub(crate) fn lane_pool(&self, node: usize) -> &Rc<LanePool> {
-        &self.links[node].lane_pool
+    pub(crate) fn dedicated_pool(&self, node: usize) -> &Rc<DedicatedPool> {
+        &self.links[node].dedicated_pool
     }
 
     /// Returns the link for transactions to a node, which may have left the table.

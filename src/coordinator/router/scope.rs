@@ -1,7 +1,7 @@
 //! Decides which requests need a transaction across nodes.
 
 use super::Router;
-use super::lane::Lanes;
+use super::dedicated::DedicatedLinks;
 use crate::cluster::slot_of;
 use crate::command::{Found, Route, flag, queued};
 use crate::coordinator::plan::{Stop, needs_others, one_slot};
@@ -27,7 +27,7 @@ impl Router {
         self.server.atomicity() != Atomicity::Node
     }
 
-    /// Fails if the scope depends on a slot that has no owner now.
+    /// Fails if the scope depends on a slot that has no primary now.
     pub(crate) fn scope(&self, found: Found, args: Args<'_>) -> Result<Scope, Stop> {
         let (row, level) = (found.row, self.server.atomicity());
         let by_nodes = || Ok(self.only_node(found, args)?.map_or(Scope::Atomic, Scope::OneNode));
@@ -50,23 +50,28 @@ impl Router {
         }
     }
 
-    /// Returns whether the queue of an EXEC, with the keys that `lanes` watch, may need more than one node.
-    pub(crate) fn spans_nodes(&self, queue: &Queue, lanes: Option<&Lanes>) -> bool {
+    /// Returns whether the queue of an EXEC, with the keys that `dedicated_links` watch, may need more than one node.
+    pub(crate) fn spans_nodes(
+        &self,
+        queue: &Queue,
+        dedicated_links: Option<&DedicatedLinks>,
+    ) -> bool {
         if !self.has_transactions() {
             return false;
         }
         let (routes, is_shared, mut first) = (self.routes(), self.is_shared(), None);
-        // A slot without an owner makes the transaction wait in any case.
+        // A slot without a primary makes the transaction wait in any case.
         let mut is_second =
             |node: Option<usize>| node.is_some_and(|node| *first.get_or_insert(node) != node);
-        lanes.is_some_and(|lanes| lanes.lanes.iter().any(|lane| is_second(Some(lane.node))))
-            || queued(queue).any(|(found, args)| {
-                let channel = (found.row.route == Route::Channel).then_some(1);
-                let mut names = found.row.keys.positions(args).chain(channel);
-                (is_shared && (found.row.run.runs.is_some() || concerns_all(found)))
-                    || needs_others(found, args)
-                    || names.any(|at| is_second(routes.owner(slot_of(args.at(at)))))
-            })
+        dedicated_links.is_some_and(|dedicated_links| {
+            dedicated_links.dedicated_links.iter().any(|dedicated| is_second(Some(dedicated.node)))
+        }) || queued(queue).any(|(found, args)| {
+            let channel = (found.row.route == Route::Channel).then_some(1);
+            let mut names = found.row.keys.positions(args).chain(channel);
+            (is_shared && (found.row.run.runs.is_some() || concerns_all(found)))
+                || needs_others(found, args)
+                || names.any(|at| is_second(routes.primary(slot_of(args.at(at)))))
+        })
     }
 
     fn is_shared(&self) -> bool {

@@ -5,7 +5,7 @@
 //! them. One task does this for all workers, and delivers the messages to the clients.
 //!
 //! Keyspace notifications (`notify-keyspace-events`) come from the nodes that own the keys, all on the same channels.
-//! The coordinator subscribes to such a channel at all nodes, but only the owner of its slot counts the clients.
+//! The coordinator subscribes to such a channel at all nodes, but only the primary of its slot counts the clients.
 //!
 //! A node of a cluster does the same for clients that are connected to it directly (`node/relay.rs`). It also sends
 //! messages that its scripts have published to channels of other nodes. With a fixed list, the coordinator of the script
@@ -21,7 +21,7 @@ mod line;
 use super::Router;
 use super::publishing::publish;
 use super::routes::Routes;
-use crate::cluster::{Owner, SlotTable, slot_of};
+use crate::cluster::{Primary, SlotTable, slot_of};
 use crate::server::Server;
 use crate::state::{
     Message, Subscription, Topic, Unconfirmed, colocation, is_like_events, is_of_each_node,
@@ -41,7 +41,7 @@ const PUBLISHED_PER_TURN: usize = 1000;
 pub(crate) async fn follow(router: Rc<Router>, server: Arc<Server>) {
     let mut lines: Vec<Rc<Line>> = Vec::new();
     let mut table = router.routes().shared_table();
-    // The messages of scripts whose slots are between two owners.
+    // The messages of scripts whose slots are between two primaries.
     let mut postponed: Vec<Message> = Vec::new();
     loop {
         // It may have changed while messages were sent.
@@ -91,7 +91,7 @@ pub(crate) async fn follow(router: Rc<Router>, server: Arc<Server>) {
         }
         for (number, message) in messages.into_iter().enumerate() {
             // A newer table may have come meanwhile, but this one keeps the messages of a channel in their order.
-            if table.owner(slot_of(&message.channel)) == Owner::Unassigned {
+            if table.primary(slot_of(&message.channel)) == Primary::Unassigned {
                 postponed.push(message);
             } else {
                 publish(&router, message);
@@ -113,7 +113,7 @@ fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>], last: &Slot
         false => routes.table().moves_since(last),
     };
     // No node reports keys that expire during a handover.
-    let (hides_moves, hides_events) = (moves.are_hidden(), moves.has_new_owners());
+    let (hides_moves, hides_events) = (moves.are_hidden(), moves.has_new_primaries());
     for topic in Topic::ALL {
         for name in server.relayed.names(topic) {
             let subscription = (topic, name);

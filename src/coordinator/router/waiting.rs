@@ -1,7 +1,7 @@
 //! Requests that wait because one of their slots is moving, or the slot table is still unknown, in order of arrival.
 //!
 //! They are routed again when the worker adopts another table, before any newer request is executed. They hold all of
-//! their slots: later requests for these wait as well, even if the slot's owner is known, as for the second key of an
+//! their slots: later requests for these wait as well, even if the slot's primary is known, as for the second key of an
 //! MGET. So no request of a client overtakes an earlier one for the same slot. Requests without keys, such as SWAPDB,
 //! wait at their connection instead, which executes nothing else meanwhile.
 
@@ -48,7 +48,7 @@ pub(crate) struct Waiting {
     queue: RefCell<Queue>,
     /// Connections that retry by themselves, and since when they have been waiting. They hold no slots, as a connection
     /// executes nothing else meanwhile.
-    parked: RefCell<Vec<(Arc<Client>, Timestamp)>>,
+    clients: RefCell<Vec<(Arc<Client>, Timestamp)>>,
     some: Notify,
 }
 
@@ -81,14 +81,14 @@ impl Waiting {
     }
 
     /// Registers a connection to be woken.
-    pub(crate) fn park(&self, client: Arc<Client>, since: Timestamp) {
-        self.parked.borrow_mut().push((client, since));
+    pub(crate) fn add_client(&self, client: Arc<Client>, since: Timestamp) {
+        self.clients.borrow_mut().push((client, since));
         self.some.notify_one();
     }
 
     /// Wakes the waiting connections.
-    pub(crate) fn wake_parked(&self) {
-        self.parked.take().iter().for_each(|(client, _)| client.wake());
+    pub(crate) fn wake_clients(&self) {
+        self.clients.take().iter().for_each(|(client, _)| client.wake());
     }
 
     /// Takes all requests, in order, and releases their slots.
@@ -100,10 +100,10 @@ impl Waiting {
     pub(crate) async fn overdue(&self, allowed: impl Fn() -> Duration) {
         loop {
             let oldest = self.queue.borrow().requests.front().map(|(caller, _)| caller.started);
-            let parked = self.parked.borrow().iter().map(|(_, since)| *since).min();
+            let clients = self.clients.borrow().iter().map(|(_, since)| *since).min();
             match oldest
                 .into_iter()
-                .chain(parked)
+                .chain(clients)
                 .min()
                 .map(|since| allowed().saturating_sub(since.elapsed()))
             {

@@ -86,18 +86,18 @@ impl Bench {
         self.fakes.iter().for_each(|fake| fake.all_links_at(self.table.epoch));
     }
 
-    /// Publishes the next table, with new owners of these slots.
+    /// Publishes the next table, with new primaries of these slots.
     pub(super) fn publish(&mut self, slots: &[(std::ops::Range<u16>, Option<u16>)]) {
         self.table.epoch += 1;
-        for (range, owner) in slots {
-            self.table.set_owner(range.clone(), *owner);
+        for (range, primary) in slots {
+            self.table.set_primary(range.clone(), *primary);
         }
         self.publish_with(&[]);
     }
 
     /// Publishes the current table again, with these nodes down.
     pub(super) fn publish_with(&self, down: &[NodeId]) {
-        let route = |slot| match self.table.slots.get(slot).owner {
+        let route = |slot| match self.table.slots.get(slot).primary {
             Some(number) => Route::To(number),
             None if self.table.members.is_empty() => Route::Down,
             None => Route::Wait,
@@ -106,10 +106,10 @@ impl Bench {
         self.cluster.routes.send_replace(Arc::new(table));
     }
 
-    /// Publishes a table with a new owner of a key's slot.
-    pub(super) fn give(&mut self, key: &str, owner: Option<u16>) {
+    /// Publishes a table with a new primary of a key's slot.
+    pub(super) fn give(&mut self, key: &str, primary: Option<u16>) {
         let slot = crate::cluster::slot_of(key.as_bytes());
-        self.publish(&[(slot..slot + 1, owner)]);
+        self.publish(&[(slot..slot + 1, primary)]);
     }
 
     /// Returns the table's epoch.

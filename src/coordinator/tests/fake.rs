@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 pub(super) struct World {
     keys: Mutex<HashMap<String, String>>,
     /// The node that may get requests for each slot. For missing slots, any node may.
-    pub(super) owners: Mutex<HashMap<u16, usize>>,
+    pub(super) primaries: Mutex<HashMap<u16, usize>>,
     /// Requests that arrived at the wrong node.
     pub(super) strays: Mutex<Vec<String>>,
 }
@@ -277,7 +277,14 @@ impl Fake {
 
     fn check(&self, key: &str, words: &[&str]) {
         let slot = crate::cluster::slot_of(key.as_bytes());
-        if self.world.owners.lock().unwrap().get(&slot).is_some_and(|&owner| owner != self.number) {
+        if self
+            .world
+            .primaries
+            .lock()
+            .unwrap()
+            .get(&slot)
+            .is_some_and(|&primary| primary != self.number)
+        {
             self.world.strays.lock().unwrap().push(format!("{}: {words:?}", self.number));
         }
     }

@@ -89,7 +89,7 @@ fn nothing_is_served_without_nodes() {
 }
 
 #[test]
-fn requests_wait_for_an_owner_and_go_in_order() {
+fn requests_wait_for_a_primary_and_go_in_order() {
     let mut bench = Bench::with_members(2, 1);
     let (mut client, mut other) = (bench.client(), bench.client());
     assert_eq!(client.ask("SET other old"), "+OK");
@@ -267,7 +267,7 @@ fn a_transaction_that_waits_in_vain_changes_nothing() {
 }
 
 #[test]
-fn a_scan_continues_at_the_owner_of_its_slot() {
+fn a_scan_continues_at_the_primary_of_its_slot() {
     let mut bench = Bench::with_members(2, 1);
     let mut client = bench.client();
     let cursor = u64::from(crate::cluster::slot_of(b"k")) << 22 | 7;
@@ -275,11 +275,11 @@ fn a_scan_continues_at_the_owner_of_its_slot() {
         bench.give("k", Some(node));
         let key = format!("of-{node}-at-{cursor}");
         let scan = format!("SCAN {cursor} COUNT 5");
-        super::fake::wait_for("the next owner", || client.ask(&scan).ends_with(&key));
+        super::fake::wait_for("the next primary", || client.ask(&scan).ends_with(&key));
     }
 }
 
-/// Slots move back and forth as in a cluster: the new owner serves a slot after the old one has released it, which
+/// Slots move back and forth as in a cluster: the new primary serves a slot after the old one has released it, which
 /// waits until all links have announced the table. No request reaches a wrong node, and clients read their writes.
 #[test]
 fn nothing_is_lost_or_reordered_while_tables_change() {
@@ -289,21 +289,21 @@ fn nothing_is_lost_or_reordered_while_tables_change() {
     // On a busy machine, requests that need both halves may wait for many tables.
     // The two halves of the slots move separately, and MGET uses keys of both.
     let halves = [0..8192u16, 8192..16384];
-    let mut owner = [0u16, 0];
-    let all = |owner: [u16; 2]| {
-        (0..16384u16).map(move |slot| (slot, owner[usize::from(slot >= 8192)].into()))
+    let mut primary = [0u16, 0];
+    let all = |primary: [u16; 2]| {
+        (0..16384u16).map(move |slot| (slot, primary[usize::from(slot >= 8192)].into()))
     };
     let mut clients: Vec<_> = (0..CLIENTS).map(|_| bench.client()).collect();
     clients.iter_mut().skip(CLIENTS / 2).for_each(|client| drop(client.ask("HELLO 3")));
     // Nodes do not wait for links that are not up yet, so their requests could be refused. Hence, open all links first.
-    for owner in [2, 1, 0] {
-        bench.publish(&[(0..16384, Some(owner))]);
-        bench.fakes[usize::from(owner)].all_links_at(bench.epoch());
+    for primary in [2, 1, 0] {
+        bench.publish(&[(0..16384, Some(primary))]);
+        bench.fakes[usize::from(primary)].all_links_at(bench.epoch());
         for (number, client) in clients.iter_mut().enumerate() {
             talk(client, number, 0);
         }
     }
-    bench.world.owners.lock().unwrap().extend(all(owner));
+    bench.world.primaries.lock().unwrap().extend(all(primary));
     let over = AtomicBool::new(false);
     let rounds: u64 = std::thread::scope(|scope| {
         let over = &over;
@@ -320,13 +320,13 @@ fn nothing_is_lost_or_reordered_while_tables_change() {
         let threads: Vec<_> = clients.into_iter().enumerate().map(talking).collect();
         for flip in 0..FLIPS {
             let half = flip % 2;
-            let next = (owner[half] + 1 + (flip / 2 % 2) as u16) % 3;
+            let next = (primary[half] + 1 + (flip / 2 % 2) as u16) % 3;
             bench.publish(&[(halves[half].clone(), None)]);
-            bench.fakes[usize::from(owner[half])].all_links_at(bench.epoch());
-            owner[half] = next;
-            bench.world.owners.lock().unwrap().extend(all(owner));
+            bench.fakes[usize::from(primary[half])].all_links_at(bench.epoch());
+            primary[half] = next;
+            bench.world.primaries.lock().unwrap().extend(all(primary));
             bench.publish(&[(halves[half].clone(), Some(next))]);
-            // Every other time, the coordinator sees both halves with an owner. Otherwise, the next table usually
+            // Every other time, the coordinator sees both halves with a primary. Otherwise, the next table usually
             // replaces this one before it is adopted.
             if half == 0 {
                 bench.settle();
@@ -435,8 +435,8 @@ fn each_table_invalidates_the_cache_of_a_client_that_redirects() {
     other.ask("HELLO 3");
     let id = other.ask("CLIENT ID");
     assert_eq!(client.ask(&format!("CLIENT TRACKING ON REDIRECT {}", &id[1..])), "+OK");
-    for owner in [None, Some(0)] {
-        bench.give("a", owner);
+    for primary in [None, Some(0)] {
+        bench.give("a", primary);
         assert!(other.reply().contains("invalidate"));
     }
 }

@@ -52,9 +52,9 @@ fn nodes_get_libraries_before_a_transaction_that_calls_a_function() {
     assert_eq!(sent[1..], ["MULTI", "FCALL f 1 k", "EXEC"]);
 }
 
-/// Previously, the next owner of the slot got no library, and the text of the script with each request.
+/// Previously, the next primary of the slot got no library, and the text of the script with each request.
 #[test]
-fn the_next_owner_of_a_slot_gets_scripts_and_libraries() {
+fn the_next_primary_of_a_slot_gets_scripts_and_libraries() {
     let mut bench = Bench::with_members(2, 1);
     let mut client = bench.client();
     let digest = load(&mut client);

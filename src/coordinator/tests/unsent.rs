@@ -1,4 +1,4 @@
-//! Slots move while requests for their last owner cannot be sent yet.
+//! Slots move while requests for their last primary cannot be sent yet.
 
 use super::bench::Bench;
 use super::fake::wait_for;
@@ -37,8 +37,8 @@ fn a_table_waits_for_the_later_stages_of_a_transaction() {
     }
     bench.fakes[1].holds.store(true, SeqCst);
     client.send(&["EXEC"]);
-    let lane = bench.fakes[1].link(1);
-    wait_for("the first stage", || lane.log().last().is_some_and(|line| line == "SELECT 0"));
+    let dedicated = bench.fakes[1].link(1);
+    wait_for("the first stage", || dedicated.log().last().is_some_and(|line| line == "SELECT 0"));
     assert_table_waits(&mut bench);
 }
 

@@ -409,7 +409,7 @@ impl Attempt {
     }
 
     /// Returns the node of a slot.
-    pub(crate) fn owner(&self, slot: u16) -> Result<NodeId, Halt> {
+    pub(crate) fn primary(&self, slot: u16) -> Result<NodeId, Halt> {
         let node = self.router.node_of(&self.router.routes(), slot)?;
         Ok(self.id_of(node))
     }
@@ -423,7 +423,8 @@ impl Attempt {
             }
             Slots::These(slots) => {
                 for &slot in slots {
-                    if let Slots::These(own) = nodes.entry(self.owner(slot)?).or_insert(Slots::NONE)
+                    if let Slots::These(own) =
+                        nodes.entry(self.primary(slot)?).or_insert(Slots::NONE)
                     {
                         own.insert(slot);
                     }
@@ -551,7 +552,7 @@ impl Attempt {
     ) -> Result<(usize, usize), Halt> {
         let found = lookup(args)?;
         self.note_keys(found, args);
-        let node = self.owner(found.row.keys.first(args).map_or(0, slot_of))?;
+        let node = self.primary(found.row.keys.first(args).map_or(0, slot_of))?;
         self.lock(slots_of(found, args)).await?;
         let mut part = Part::whole(0, mode.db, args);
         let copied = self.consult((found, args), mode, when);
@@ -564,7 +565,7 @@ impl Attempt {
 
     /// Sends a verb to the node of a locked slot. Its reply comes from [`Attempt::replies`].
     pub(crate) fn ask(&mut self, slot: u16, verb: Verb<'_>) -> Result<(), Halt> {
-        self.ask_node(self.owner(slot)?, verb)
+        self.ask_node(self.primary(slot)?, verb)
     }
 
     fn ask_node(&mut self, node: NodeId, verb: Verb<'_>) -> Result<(), Halt> {
@@ -698,8 +699,8 @@ impl Attempt {
 
     /// Waits until the parties, or their standbys, have decided a commit that not all have confirmed.
     async fn learn_outcome(&self) -> Result<Vec<Bytes>, Halt> {
-        let (asks, is_alone) = (self.router.server().hides_failovers(), self.member() == 0);
-        if !asks && is_alone {
+        let (asks, is_first_member) = (self.router.server().hides_failovers(), self.member() == 0);
+        if !asks && is_first_member {
             return Err(Halt::InDoubt);
         } else if !asks {
             self.inbox.drained().await;
@@ -712,7 +713,7 @@ impl Attempt {
                 }
                 arrived => arrived,
             };
-            if is_alone && reply.is_none() && self.inbox.arrived(place).is_none() {
+            if is_first_member && reply.is_none() && self.inbox.arrived(place).is_none() {
                 return Err(Halt::InDoubt);
             }
             replies.push(reply);

@@ -6,7 +6,7 @@
 //!
 //! | event | what follows |
 //! | --- | --- |
-//! | a refusal, or a slot without an owner | The batch is halved, since the error names no member. Only a member that is alone waits for a table, or gets the error. |
+//! | a refusal, or a slot without a primary | The batch is halved, since the error names no member. Only a member that is alone waits for a table, or gets the error. |
 //! | a member's client or script is killed | The others are tried again without that member. |
 //! | a node asks to end the batch before a member (`node/participant/batch.rs`) | The rest returns to the queue. |
 //! | the members so far took long, or have large replies | The rest returns to the queue. |
@@ -181,7 +181,7 @@ impl Run {
 
     /// Counts a key of the first member at the node where the batch had to wait for another worker's transaction.
     fn note_wait(&self, attempt: &Attempt) {
-        let is_there = |slot: u16| attempt.owner(slot).ok() == attempt.contested();
+        let is_there = |slot: u16| attempt.primary(slot).ok() == attempt.contested();
         self.batch.members[0].note_wait(self.router.server(), is_there);
     }
 

@@ -7,7 +7,7 @@ use crate::command::{PredictedSession, flag, queued};
 use crate::coordinator::backend::handshake::within;
 use crate::coordinator::plan::transaction::{Origin, Step, Transaction};
 use crate::coordinator::router::Router;
-use crate::coordinator::router::lane::{Lanes, answer};
+use crate::coordinator::router::dedicated::{DedicatedLinks, answer};
 use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, Room, When, slots_of};
 use crate::coordinator::transaction::txn::Txn;
 use crate::resp::{EXEC, Error, ErrorCode, MULTI};
@@ -37,7 +37,7 @@ struct Exec {
     queue: Queue,
     /// The slots of its commands and of the watched keys.
     slots: Slots,
-    lanes: Option<Box<Lanes>>,
+    dedicated_links: Option<Box<DedicatedLinks>>,
     /// The nodes have been asked about the watched keys, which ends the watch.
     is_checked: bool,
 }
@@ -47,13 +47,15 @@ pub(crate) fn begin(router: &Rc<Router>, call: &mut Call<'_>, queue: &Queue) -> 
     let watched = call.session.watching.iter().flat_map(|watching| &watching.keys);
     let mut slots: Slots = watched.map(|(_, key)| slot_of(key)).collect();
     queued(queue).for_each(|(found, args)| slots.add(&slots_of(found, args)));
-    let lanes = call.session.watching.as_mut().and_then(|watching| watching.lanes.take());
+    let dedicated_links =
+        call.session.watching.as_mut().and_then(|watching| watching.dedicated_links.take());
     let mut exec = Exec {
         client: call.session.client.clone(),
         session: PredictedSession { db: call.session.db(), proto: call.session.proto() },
         queue: Queue { commands: queue.commands.clone(), ..Queue::default() },
         slots,
-        lanes: lanes.and_then(|lanes| lanes.downcast().ok()),
+        dedicated_links: dedicated_links
+            .and_then(|dedicated_links| dedicated_links.downcast().ok()),
         is_checked: false,
     };
     let needs_room = queued(queue).any(|(found, _)| found.row.has(flag::DENYOOM));
@@ -125,15 +127,20 @@ impl Exec {
     /// Returns false if the nodes cannot tell any more whether a watched key has changed.
     fn is_watching(&self, attempt: &Attempt) -> bool {
         let epoch = attempt.router.routes().table().epoch();
-        self.lanes.as_ref().is_none_or(|lanes| lanes.epoch == epoch && !self.is_checked)
+        self.dedicated_links
+            .as_ref()
+            .is_none_or(|dedicated_links| dedicated_links.epoch == epoch && !self.is_checked)
     }
 
     /// Asks about the watched keys, which are locked by now. An empty transaction does not wait for locks.
     async fn has_changed(&mut self) -> bool {
-        let Some(lanes) = &self.lanes else { return false };
+        let Some(dedicated_links) = &self.dedicated_links else { return false };
         let (PredictedSession { db, proto }, request) = (self.session, [MULTI, EXEC].concat());
-        let asked: Vec<_> =
-            lanes.lanes.iter().map(|lane| lane.ask(proto, db, &request, 2)).collect();
+        let asked: Vec<_> = dedicated_links
+            .dedicated_links
+            .iter()
+            .map(|dedicated| dedicated.ask(proto, db, &request, 2))
+            .collect();
         self.is_checked = true;
         let replies = async {
             let mut has_changed = false;

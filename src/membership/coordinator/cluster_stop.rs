@@ -1,4 +1,4 @@
-//! A coordinator's part in the stop of the whole cluster: passes orders to the authority, follows the progress, and
+//! A coordinator's part in the stop of the whole cluster: passes orders to the leader, follows the progress, and
 //! ends after the nodes.
 
 use super::super::wire::Request;
@@ -7,9 +7,9 @@ use crate::cluster::stop::{Order, Phase, Progress, Readiness};
 use crate::cluster::{Role, now_ms};
 use crate::membership::network::connections::Connections;
 
-/// Interval at which the authority repeats the progress.
+/// Interval at which the leader repeats the progress.
 const INTERVAL_MS: u64 = 50;
-/// A stop has failed if the authority says nothing of it for this long.
+/// A stop has failed if the leader says nothing of it for this long.
 const UNHEARD_MS: u64 = 5000;
 /// Maximum time for which a coordinator stays so that others learn that the cluster has stopped.
 const LINGER_MS: u64 = 3000;
@@ -61,17 +61,17 @@ impl<N: Connections> Driver<N> {
         }
     }
 
-    /// Begins the stop, if this coordinator is the authority.
+    /// Begins the stop, if this coordinator is the leader.
     pub(super) fn lead_stop(&mut self, order: Order) {
         let Some(decides) = &mut self.decides else { return };
-        decides.authority.begin_stop(now_ms(), order);
+        decides.leader.begin_stop(now_ms(), order);
         if self.stop.shutdown.is_some() {
-            let peers = decides.authority.peers().keys().copied();
+            let peers = decides.leader.peers().keys().copied();
             let own = peers.filter(|&id| self.server.process.has_member(id)).collect();
-            decides.authority.limit_stop(own);
+            decides.leader.limit_stop(own);
         }
         self.stop.next_ms = Some(0);
-        let actions = decides.authority.renew();
+        let actions = decides.leader.renew();
         self.act(actions);
     }
 
@@ -105,18 +105,18 @@ impl<N: Connections> Driver<N> {
     /// Advances the stop that this coordinator leads, and tells all members of it.
     fn announce_stop(&mut self, now: u64) {
         let Some(decides) = &mut self.decides else { return };
-        let (authority, own) = (&mut decides.authority, self.cluster.id);
+        let (leader, own) = (&mut decides.leader, self.cluster.id);
         if let Some(error) = &decides.unwritable {
-            authority.cannot_park(format!("the slot table cannot be written: {error}"));
+            leader.cannot_park(format!("the slot table cannot be written: {error}"));
         }
-        authority.note_readiness(own, Readiness { is_ending: true, ..Readiness::default() });
-        let Some(progress) = authority.advance_stop(now) else { return };
-        for (&id, peer) in authority.peers() {
-            if id == own || peer.is_down(now) || !authority.takes_part(id) {
+        leader.note_readiness(own, Readiness { is_ending: true, ..Readiness::default() });
+        let Some(progress) = leader.advance_stop(now) else { return };
+        for (&id, peer) in leader.peers() {
+            if id == own || peer.is_down(now) || !leader.takes_part(id) {
                 continue;
             }
             self.network.ask(id, Request::Stopping(progress.clone()));
-            let is_older = peer.heartbeat.role == Role::Node && authority.readiness(id).is_none();
+            let is_older = peer.heartbeat.role == Role::Node && leader.readiness(id).is_none();
             if is_older && progress.phase >= Phase::Closing {
                 // It has no slots, so it ends soon after the coordinators.
                 self.network.ask(id, Request::Leave);
@@ -126,7 +126,7 @@ impl<N: Connections> Driver<N> {
         self.follow_stop(progress);
     }
 
-    /// Handles the progress that the authority has announced. Returns the answer.
+    /// Handles the progress that the leader has announced. Returns the answer.
     pub(super) fn follow_stop(&mut self, progress: Progress) -> Readiness {
         let now = now_ms();
         self.stop.next_ms.get_or_insert(now + INTERVAL_MS);
@@ -191,7 +191,7 @@ impl<N: Connections> Driver<N> {
             return others.is_empty() && self.cluster.stop.is_reported();
         }
         self.decides.as_ref().is_none_or(|decides| {
-            others.iter().all(|&id| decides.authority.readiness(id).is_none_or(|it| it.is_ending))
+            others.iter().all(|&id| decides.leader.readiness(id).is_none_or(|it| it.is_ending))
         })
     }
 

@@ -1,4 +1,4 @@
-//! A coordinator's part in the metadata. As the authority, it makes one edit at a time: stores it, and answers when it
+//! A coordinator's part in the metadata. As the leader, it makes one edit at a time: stores it, and answers when it
 //! holds on all members.
 
 use super::Driver;
@@ -23,13 +23,13 @@ use std::collections::VecDeque;
 
 /// Interval at which the grants of a large cluster repeat the register.
 const REGISTER_EVERY_MS: u64 = 10_000;
-/// The metadata at the authority.
+/// The metadata at the leader.
 #[derive(Default)]
 pub(super) struct Editor {
     /// The durable state, and since when grants carry it.
     pub(super) metadata: Metadata,
     since_ms: u64,
-    /// Before this time, grants of an earlier authority may hold, and members may not have been heard.
+    /// Before this time, grants of an earlier leader may hold, and members may not have been heard.
     from_ms: u64,
     /// Edits with their senders and times of arrival.
     queue: VecDeque<(NodeId, EditId, Edit, u64)>,
@@ -86,7 +86,7 @@ impl<N: Connections> Driver<N> {
             self.network.set_holding(holding.clone());
         }
         let is_new = self.roll.heard(now_ms(), heartbeat, holding);
-        // An authority that has lost its directory must learn that others have a table.
+        // A leader that has lost its directory must learn that others have a table.
         let is_refused = self.is_outdated(heartbeat.id)
             && (heartbeat.epoch == 0 || self.follower.table().epoch > 0);
         if is_new && is_refused {
@@ -185,7 +185,7 @@ impl<N: Connections> Driver<N> {
         if from != self.cluster.id
             && (offer.register.is_some() || !offer.stamp.supports(Feature::SparseRegistry))
         {
-            // An authority of an earlier release chooses no masters.
+            // A leader of an earlier release chooses no masters.
             self.follow_register(offer.register.as_ref().unwrap_or(&Register::default()));
         }
         match self.replica.take(grant, offer, self.data.as_ref()) {
@@ -248,7 +248,7 @@ impl<N: Connections> Driver<N> {
     fn begin_edit(&mut self, now: u64) -> Option<()> {
         self.plan_rules(now);
         let decides = self.decides.as_mut()?;
-        let (editor, leader) = (&mut decides.editor, decides.leader);
+        let (editor, leadership) = (&mut decides.editor, decides.leadership);
         // Their senders have given up.
         editor.queue.retain(|(.., at_ms)| now < at_ms + EDIT_MS);
         let is_idle = editor.queue.is_empty() && editor.current.is_none() && editor.plan.is_none();
@@ -260,7 +260,7 @@ impl<N: Connections> Driver<N> {
             None => matches!(editor.queue.front()?.2, Edit::Restore(_)),
         };
         let can_store =
-            (decides.is_alone || leader.is_some()) && decides.authority.refused().is_none();
+            (decides.is_only_voter || leadership.is_some()) && decides.leader.refused().is_none();
         let is_early = now < editor.from_ms && !is_restore;
         if editor.current.is_some() || !can_store || is_early || self.promotion.is_some() {
             return None;
@@ -278,10 +278,10 @@ impl<N: Connections> Driver<N> {
             tracing::warn!(%member, "the data directory lacks users or settings that a member has: restoring them from its copy");
         }
         let is_strict = next.as_ref().unwrap_or(current).users.is_some();
-        match (&next, leader.zip(self.group.as_ref())) {
+        match (&next, leadership.zip(self.group.as_ref())) {
             (None, _) => {}
-            (Some(next), Some((leader, group))) => {
-                group.propose_patch(leader, next.patch_since(current))
+            (Some(next), Some((leadership, group))) => {
+                group.propose_patch(leadership, next.patch_since(current))
             }
             (Some(next), None) => {
                 let (next, data) = (next.clone(), self.data.clone());
@@ -326,7 +326,7 @@ impl<N: Connections> Driver<N> {
     fn take_edit(&mut self, now: u64) -> Option<(NodeId, EditId, Made)> {
         let (blockers, own) = (self.blockers(), EditId::default());
         let decides = self.decides.as_mut()?;
-        let (editor, is_whole) = (&mut decides.editor, decides.authority.has_all_processes());
+        let (editor, is_whole) = (&mut decides.editor, decides.leader.has_all_processes());
         let (member, id, edit) = match &editor.plan {
             Some(plan) => (self.cluster.id, own, Edit::Automatic(plan.rules.clone())),
             None => editor.queue.front().map(|it| (it.0, it.1, it.2.clone()))?,
@@ -406,7 +406,7 @@ impl<N: Connections> Driver<N> {
         if let Err(error) = outcome {
             let text = format!("ERR the leader cannot store the change: {error}");
             if current.id == EditId::default() {
-                // The authority's own steps are repeated, but not at once.
+                // The leader's own steps are repeated, but not at once.
                 editor.from_ms = editor.from_ms.max(now_ms() + TICK_MS);
             }
             return self.answer_edit(current.member, current.id, Err(text));
@@ -415,7 +415,7 @@ impl<N: Connections> Driver<N> {
             (editor.metadata, editor.since_ms) = (next, now_ms());
         }
         editor.current = Some(current);
-        let actions = decides.authority.renew();
+        let actions = decides.leader.renew();
         self.act(actions);
     }
 

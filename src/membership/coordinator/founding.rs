@@ -7,7 +7,7 @@ use super::super::disk::Belonging;
 use super::super::network::connections::{Connections, Occupant};
 use super::super::wire::{Answer, Request};
 use super::Driver;
-use super::authority::{AuthorityState, SECOND};
+use super::leader::{LeaderState, SECOND};
 use crate::cluster::{JoinFailure, NodeId, Table};
 use crate::feature::Feature;
 use std::collections::BTreeMap;
@@ -109,12 +109,12 @@ impl<N: Connections> Driver<N> {
             return tracing::error!("cannot found the cluster: {error:#}; trying again");
         }
         tracing::info!("no coordinator that --join names has a cluster: this one founds it");
-        self.decides = Some(AuthorityState::founding(&self.server.metadata.current(), now));
+        self.decides = Some(LeaderState::founding(&self.server.metadata.current(), now));
     }
 
     /// Stops deciding for good if `--authority` has founded a cluster beside the one that `--join` leads to.
     fn check_second(&mut self) {
-        let Some(decides) = self.decides.as_mut().filter(|decides| decides.is_alone) else {
+        let Some(decides) = self.decides.as_mut().filter(|decides| decides.is_only_voter) else {
             return;
         };
         if self.founding.is_second || !self.cluster.is_told_to_found.load(Relaxed) {
@@ -123,7 +123,7 @@ impl<N: Connections> Driver<N> {
         let seats = self.network.seats();
         let count = |wanted: Occupant| seats.iter().filter(|(_, seat)| *seat == wanted).count();
         if 2 * count(Occupant::Stranger) > seats.len() - count(Occupant::Own) + 1 {
-            let belonging = Belonging { cluster: decides.authority.cluster(), is_second: true };
+            let belonging = Belonging { cluster: decides.leader.cluster(), is_second: true };
             if let Some(Err(error)) =
                 self.data.as_ref().map(|data| data.write_belonging(&belonging))
             {
@@ -136,7 +136,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn refuse_as_second(&mut self) {
         tracing::error!("{SECOND}");
         self.founding.is_second = true;
-        self.decides.iter_mut().for_each(|decides| decides.authority.step_down(self.cluster.id));
+        self.decides.iter_mut().for_each(|decides| decides.leader.step_down(self.cluster.id));
         self.publish();
     }
 }

@@ -34,7 +34,8 @@ impl Promotion {
 impl<N: Connections> Driver<N> {
     /// Begins to pass the leadership to another voter that matches, if this is the leader and there is one.
     pub(super) fn begin_promotion(&mut self, is_meant: impl Fn(&RaftMember) -> bool) {
-        let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) else {
+        let Some(decides) = self.decides.as_mut().filter(|decides| decides.leadership.is_some())
+        else {
             return;
         };
         let raft_members = self.group.as_ref().and_then(Group::raft_members).unwrap_or_default();
@@ -42,7 +43,7 @@ impl<N: Connections> Driver<N> {
             raft_members.into_iter().filter(|one| one.is_voter && one.member != self.cluster.id);
         let Some(RaftMember { id, member, .. }) = others.find(is_meant) else { return };
         // Leases cannot be renewed during the election.
-        let actions = decides.authority.renew();
+        let actions = decides.leader.renew();
         self.act(actions);
         let quiet_from_ms = now_ms() + RENEW_MS;
         self.promotion = Some(Promotion { id, member, quiet_from_ms, is_requested: false });

@@ -1,4 +1,4 @@
-//! The authority keeps the [`Register`] of cards and masters, and spreads the owners. Other coordinators follow it.
+//! The leader keeps the [`Register`] of cards and masters, and spreads the primaries. Other coordinators follow it.
 
 use super::super::wire::Request;
 use super::Driver;
@@ -39,14 +39,13 @@ fn find_slow(
 }
 
 impl<N: Connections> Driver<N> {
-    /// Does the periodic work of the authority.
+    /// Does the periodic work of the leader.
     pub(super) fn keep_register(&mut self, now: u64) {
         let Some(decides) = &mut self.decides else { return };
-        let (authority, own) = (&decides.authority, self.cluster.id);
+        let (leader, own) = (&decides.leader, self.cluster.id);
         let (known, view) = (self.cluster.register.lock().clone(), self.cluster.view());
         let shown = view.status.iter().flat_map(|status| &status.members).map(|member| member.id);
-        let up =
-            authority.peers().values().filter(|peer| !peer.is_down(now)).map(|it| &it.heartbeat);
+        let up = leader.peers().values().filter(|peer| !peer.is_down(now)).map(|it| &it.heartbeat);
         let mut ids: Vec<_> = up.clone().map(|it| it.id).chain(shown).collect();
         ids.sort_unstable();
         ids.dedup();
@@ -56,7 +55,7 @@ impl<N: Connections> Driver<N> {
         };
         let cards = ids.into_iter().filter_map(|id| Some((id, card(id)?.clone()))).collect();
         let mut register = Register::clone(&known);
-        register.set_cards(cards, authority.has_surplus_owners());
+        register.set_cards(cards, leader.has_surplus_primaries());
         let coordinators: Vec<_> = up.filter(|it| it.role == Role::Coordinator).collect();
         let staying = || coordinators.iter().filter(|it| !it.leaving);
         let unreachable = |id| match id == own {
@@ -69,16 +68,15 @@ impl<N: Connections> Driver<N> {
             Some(Endpoint { id: it.id, address: it.address.clone(), card: card(it.id)?.clone() })
         });
         let names = self.server.config.text_of(Setting::SentinelMasterName);
-        let is_heard =
-            |id| authority.peers().get(&id).is_some_and(|it| now < it.heard_ms + RECENT_MS);
+        let is_heard = |id| leader.peers().get(&id).is_some_and(|it| now < it.heard_ms + RECENT_MS);
         let group = view.status.iter().flat_map(|status| &status.group);
         let voters: Vec<_> = group.flat_map(|it| &it.voters).filter(|it| it.is_voter).collect();
         // One that is cut off would send clients to itself.
         let is_in_touch = is_heard(own)
-            && (decides.is_alone
+            && (decides.is_only_voter
                 || 2 * voters.iter().filter(|it| is_heard(it.member)).count() > voters.len());
         // By then, it has heard all that have started with it.
-        if now >= authority.lease_from_ms()
+        if now >= leader.lease_from_ms()
             && is_in_touch
             && register.masters.choose(&names, &able.collect::<Vec<_>>())
         {
@@ -93,13 +91,13 @@ impl<N: Connections> Driver<N> {
             };
             let slow = view.status.as_ref().map(|status| find_slow(&register, status, delays_of));
             register.slow = decides.suspects.confirm(slow.unwrap_or_default(), &register.slow, now);
-            for owner in decides.authority.failing_owners() {
-                tracing::warn!(%owner, "the disk of a primary fails: its standby takes over");
-                self.network.ask(owner, Request::Failover);
+            for primary in decides.leader.failing_primaries() {
+                tracing::warn!(%primary, "the disk of a primary fails: its standby takes over");
+                self.network.ask(primary, Request::Failover);
             }
-            if let Some(owner) = decides.authority.due_switchover(now) {
-                tracing::info!(%owner, "a primary switches over, so that each machine has one primary");
-                self.network.ask(owner, Request::Failover);
+            if let Some(primary) = decides.leader.due_switchover(now) {
+                tracing::info!(%primary, "a primary switches over, so that each machine has one primary");
+                self.network.ask(primary, Request::Failover);
             }
         }
         if register != *known {
@@ -114,7 +112,7 @@ impl<N: Connections> Driver<N> {
         let register = self.cluster.register.lock().clone();
         let members = register.cards.iter().filter(|(_, card)| card.machine == machine);
         decides.roster.dismiss(members.map(|(id, _)| *id));
-        decides.authority.shrink();
+        decides.leader.shrink();
     }
 
     pub(super) fn follow_register(&self, register: &Register) {

@@ -75,7 +75,7 @@ impl Sightings {
         self.members.insert(sighting.heartbeat.id, sighting);
     }
 
-    /// Forgets the members that are down and that the authority has dropped. As a leader, this coordinator would show
+    /// Forgets the members that are down and that the leader has dropped. As a leader, this coordinator would show
     /// them again.
     pub(super) fn follow(&mut self, now_ms: u64, status: &Status, table: &Table) {
         if status.age_ms >= SILENT_MS {

@@ -16,7 +16,7 @@ const HEAR_MS: u64 = 100;
 /// Maximum time for which it waits until the others can decide without it. It is twice as long if a leader may
 /// have to be elected first.
 const LEAVE_MS: u64 = 2500;
-/// Maximum time for which a coordinator stays for nodes. The authority needs half of it to tell them that all stop.
+/// Maximum time for which a coordinator stays for nodes. The leader needs half of it to tell them that all stop.
 const OUTLAST_MS: u64 = 1000;
 /// Interval between its checks of the voters meanwhile.
 const CHECK_INTERVAL_MS: u64 = 20;
@@ -53,8 +53,9 @@ impl<N: Connections> Driver<N> {
         if now_ms() < end_ms || self.promotion.is_some() {
             self.pass_leadership_on().await;
         }
-        if let Some(decides) = self.decides.as_mut().filter(|decides| decides.leader.is_some()) {
-            let (actions, until) = (decides.authority.renew(), now_ms() + RENEW_MS);
+        if let Some(decides) = self.decides.as_mut().filter(|decides| decides.leadership.is_some())
+        {
+            let (actions, until) = (decides.leader.renew(), now_ms() + RENEW_MS);
             self.act(actions);
             while now_ms() < until {
                 self.turn(sleep(Duration::from_millis(10))).await;
@@ -62,7 +63,7 @@ impl<N: Connections> Driver<N> {
         }
     }
 
-    /// Waits for nodes that are stopping. Without an authority, they would wait for one.
+    /// Waits for nodes that are stopping. Without a leader, they would wait for one.
     pub(super) async fn outlast_nodes(&mut self) {
         let began = now_ms();
         // A voter has listened already.

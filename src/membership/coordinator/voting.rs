@@ -5,24 +5,24 @@ use super::super::metadata::roll::EXPIRED_MS;
 use super::super::narration::Narrator;
 use super::super::wire::{Answer, Frame, Origin, Request};
 use super::Driver;
-use super::authority::AuthorityState;
 use super::editing::Editor;
+use super::leader::LeaderState;
 use crate::cluster::spreading::better_voters;
 use crate::cluster::{
-    Authority, Candidate, Decider, GroupAuthority, GroupStatus, IDLE_TICK_MS, NodeId, RaftMember,
-    SILENT_MS, STEP_SLOTS, Table, TableAuthority, VOTERS, VoterId, VoterOrder, VoterStatus,
+    Candidate, Controller, Decider, GroupController, GroupStatus, IDLE_TICK_MS, Leader, NodeId,
+    RaftMember, SILENT_MS, STEP_SLOTS, Table, VOTERS, VoterId, VoterOrder, VoterStatus,
     VotersChange, keep_votes, next_change, now_ms, outage,
 };
 use crate::config::Setting;
 use crate::feature::Feature;
 use crate::membership::network::connections::{Channel, Connections};
-use crate::membership::raft::{Event, Group, Leader, VoterAddress};
+use crate::membership::raft::{Event, Group, Leadership, VoterAddress};
 
 /// Interval between checks of the voters.
 const CHECK_INTERVAL_MS: u64 = IDLE_TICK_MS;
 /// Pause after a group could not be founded, for instance because the disk is full.
 const FOUND_AGAIN_MS: u64 = 10_000;
-/// A single voter that has started less than this time ago waits for older leases to expire, like a single authority.
+/// A single voter that has started less than this time ago waits for older leases to expire, like a voter with a file.
 const STARTING_MS: u64 = 5000;
 /// A voter is replaced after this many times `cluster-node-timeout`: by default two minutes, which a reboot takes.
 const DEAD_AFTER_TIMEOUTS: u64 = 8;
@@ -45,8 +45,8 @@ impl<N: Connections> Driver<N> {
 
     /// Returns the group that it belongs to; 0 for none.
     pub(super) fn own_group(&self) -> u64 {
-        let is_alone = self.decides.as_ref().is_some_and(|decides| decides.is_alone);
-        self.group.as_ref().filter(|_| !is_alone).map_or(0, |group| group.voter().group)
+        let is_only_voter = self.decides.as_ref().is_some_and(|decides| decides.is_only_voter);
+        self.group.as_ref().filter(|_| !is_only_voter).map_or(0, |group| group.voter().group)
     }
 
     /// Reports if another group decides than the one whose log is in the data directory: this coordinator can never
@@ -59,21 +59,21 @@ impl<N: Connections> Driver<N> {
             return self.let_elect(now);
         }
         let (since_ms, is_logged) = self.others_decide.get_or_insert((now, false));
-        // An authority that has just founded a group may have sent this grant before.
+        // A leader that has just founded a group may have sent this grant before.
         if *is_logged || now < *since_ms + OTHERS_MS {
             return;
         }
         *is_logged = true;
-        let authority = &origin.address;
+        let leader = &origin.address;
         if self.led.is_some() {
             tracing::error!(
-                authority,
+                leader,
                 "two groups of coordinators decide in this cluster: stop the coordinators of one of them, and start them again \
                  with an empty --data-dir (`larder server`: a new --dir)"
             );
         } else {
             tracing::error!(
-                authority,
+                leader,
                 "the Raft log in the data directory belongs to another group of coordinators than the one that decides: this coordinator \
                  follows, but never votes. To change that, start it again with an empty --data-dir (`larder server`: a new --dir)"
             );
@@ -91,10 +91,10 @@ impl<N: Connections> Driver<N> {
 
     /// Passes the request of another voter to the group.
     pub(super) fn asked(&mut self, id: NodeId, frame: Frame, channel: Channel) {
-        let is_alone = self.decides.as_ref().is_some_and(|decides| decides.is_alone);
+        let is_only_voter = self.decides.as_ref().is_some_and(|decides| decides.is_only_voter);
         let is_outdated = self.is_outdated(id);
         match &mut self.group {
-            Some(group) if !is_alone && !is_outdated => group.asked(id, frame, channel),
+            Some(group) if !is_only_voter && !is_outdated => group.asked(id, frame, channel),
             _ => self.network.answer(channel, Answer::Noted),
         }
     }
@@ -113,17 +113,21 @@ impl<N: Connections> Driver<N> {
                 }
             }
             Event::Answer(channel, answer) => self.network.answer(channel, answer),
-            Event::Leads(leader, Some(table)) => self.take_over(leader, &table),
+            Event::Leads(leadership, Some(table)) => self.take_over(leadership, &table),
             // The next check notices a new leadership.
-            Event::Leads(leader, None) => self.led = self.led.filter(|&led| led != leader),
-            Event::Confirmed(leader, number, is_sure) => {
-                self.decided(leader, |tables| tables.confirmed(number, is_sure));
+            Event::Leads(leadership, None) => self.led = self.led.filter(|&led| led != leadership),
+            Event::Confirmed(leadership, number, is_sure) => {
+                self.decided(leadership, |tables| tables.confirmed(number, is_sure));
             }
-            Event::Written(leader, is_decided) => {
-                self.decided(leader, |tables| tables.written(is_decided));
+            Event::Written(leadership, is_decided) => {
+                self.decided(leadership, |tables| tables.written(is_decided));
             }
-            Event::Patched(leader, is_decided) => {
-                if self.decides.as_ref().is_some_and(|decides| decides.leader == Some(leader)) {
+            Event::Patched(leadership, is_decided) => {
+                if self
+                    .decides
+                    .as_ref()
+                    .is_some_and(|decides| decides.leadership == Some(leadership))
+                {
                     self.edit_stored(if is_decided {
                         Ok(())
                     } else {
@@ -168,13 +172,14 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Handles a result that this leader has requested.
-    fn decided(&mut self, leader: Leader, note: impl FnOnce(&mut GroupAuthority)) {
-        let decides = self.decides.as_mut().filter(|decides| decides.leader == Some(leader));
+    fn decided(&mut self, leadership: Leadership, note: impl FnOnce(&mut GroupController)) {
+        let decides =
+            self.decides.as_mut().filter(|decides| decides.leadership == Some(leadership));
         let Some(decides) = decides else { return };
-        if let Decider::Group(tables) = decides.authority.decider() {
+        if let Decider::Group(tables) = decides.leader.decider() {
             note(tables);
         }
-        let actions = decides.authority.tick(now_ms());
+        let actions = decides.leader.tick(now_ms());
         self.act(actions);
     }
 
@@ -186,10 +191,10 @@ impl<N: Connections> Driver<N> {
             return;
         }
         self.led = leading;
-        if let Some(leader) = leading {
-            group.lead(leader);
+        if let Some(leadership) = leading {
+            group.lead(leadership);
         }
-        if self.decides.as_ref().is_some_and(|decides| decides.leader.is_some()) {
+        if self.decides.as_ref().is_some_and(|decides| decides.leadership.is_some()) {
             tracing::info!("this coordinator is not the leader any more");
             self.step_down();
         }
@@ -203,7 +208,7 @@ impl<N: Connections> Driver<N> {
         self.status = view.status.clone().map(|mut status| {
             let voters = status.group.iter_mut().flat_map(|group| &mut group.voters);
             voters.for_each(|voter| voter.is_leader = false);
-            status.members.iter_mut().for_each(|member| member.is_authority = false);
+            status.members.iter_mut().for_each(|member| member.is_leader = false);
             (status, view.at_ms)
         });
         // Operators tell the next leader what they want.
@@ -224,29 +229,29 @@ impl<N: Connections> Driver<N> {
     }
 
     /// Starts to decide as the leader, from the last committed table.
-    fn take_over(&mut self, leader: Leader, table: &Table) {
-        let Some(group) = self.group.as_ref().filter(|group| group.leading() == Some(leader))
+    fn take_over(&mut self, leadership: Leadership, table: &Table) {
+        let Some(group) = self.group.as_ref().filter(|group| group.leading() == Some(leadership))
         else {
             return;
         };
         let now = now_ms();
         if let Some(decides) = &mut self.decides
-            && decides.leader.is_none()
+            && decides.leadership.is_none()
         {
             // This coordinator has just founded the group, so it knows all leases.
-            decides.leader = Some(leader);
+            decides.leadership = Some(leadership);
             return self.act(Vec::new());
         }
         let editor = Editor::new(group.metadata(), now, now + EXPIRED_MS);
-        let decider = Decider::Group(GroupAuthority::with_table(table.clone(), fastrand::u64(..)));
+        let decider = Decider::Group(GroupController::with_table(table.clone(), fastrand::u64(..)));
         let is_starting = group.is_only_voter() && now < self.started_ms + STARTING_MS;
-        let authority = if is_starting {
-            Authority::new(decider, STEP_SLOTS, now)
+        let leader = if is_starting {
+            Leader::new(decider, STEP_SLOTS, now)
         } else {
-            Authority::succeed(decider, STEP_SLOTS, now, self.sightings.heartbeats())
+            Leader::succeed(decider, STEP_SLOTS, now, self.sightings.heartbeats())
         };
         tracing::info!(
-            term = leader.term,
+            term = leadership.term,
             "this coordinator is the leader: it decides on the slot table"
         );
         // The last leader may not have learned that its last table was committed, and then has not logged it.
@@ -254,16 +259,16 @@ impl<N: Connections> Driver<N> {
         let known = self.follower.table();
         let is_next = known.epoch + 1 == table.epoch;
         let narrator = Narrator::new(if is_next { known } else { table }.clone());
-        let decides = AuthorityState::leading(authority, narrator, editor, Some(leader), now);
+        let decides = LeaderState::leading(leader, narrator, editor, Some(leadership), now);
         let decides = self.decides.insert(decides);
         let gone = self.sightings.gone();
         let mut actions: Vec<_> =
-            gone.into_iter().flat_map(|id| decides.authority.closed(now, id)).collect();
+            gone.into_iter().flat_map(|id| decides.leader.closed(now, id)).collect();
         for (id, leaves_file, is_sudden) in self.sightings.last_words() {
-            decides.authority.recall(id, leaves_file, is_sudden);
+            decides.leader.recall(id, leaves_file, is_sudden);
         }
         decides.configure(&self.server);
-        actions.extend(decides.authority.tick(now));
+        actions.extend(decides.leader.tick(now));
         self.act(actions);
         // One of them may have been started without its directory while there was no leader.
         self.network.coordinators().into_iter().for_each(|id| self.challenge(id));
@@ -282,7 +287,7 @@ impl<N: Connections> Driver<N> {
         self.check_leader();
         self.let_elect(now);
         self.promote(now);
-        if self.decides.as_ref().is_some_and(|decides| decides.is_alone) {
+        if self.decides.as_ref().is_some_and(|decides| decides.is_only_voter) {
             self.found_group(now);
         } else if self.led.is_some() && self.promotion.is_none() {
             self.check_voters(now);
@@ -316,8 +321,8 @@ impl<N: Connections> Driver<N> {
         };
         let is_idle = decides.writing.is_none()
             && self.storing.is_none()
-            && decides.authority.refused().is_none();
-        let table = match decides.authority.decider() {
+            && decides.leader.refused().is_none();
+        let table = match decides.leader.decider() {
             Decider::File(file) if up >= VOTERS && is_idle && file.is_idle() => {
                 file.table().clone()
             }
@@ -333,9 +338,9 @@ impl<N: Connections> Driver<N> {
         tracing::info!(
             "there are {VOTERS} coordinators: they will decide on the slot table together"
         );
-        *decides.authority.decider() =
-            Decider::Group(GroupAuthority::with_table(table, fastrand::u64(..)));
-        decides.is_alone = false;
+        *decides.leader.decider() =
+            Decider::Group(GroupController::with_table(table, fastrand::u64(..)));
+        decides.is_only_voter = false;
         decides.unwritable = None;
     }
 
@@ -416,7 +421,7 @@ impl<N: Connections> Driver<N> {
                 self.news(0);
             }
         }
-        if self.decides.as_ref().is_none_or(|decides| decides.leader.is_none()) {
+        if self.decides.as_ref().is_none_or(|decides| decides.leadership.is_none()) {
             return;
         }
         self.voters_ms = 0;
@@ -444,7 +449,7 @@ impl<N: Connections> Driver<N> {
     pub(super) fn group_status(&self, now: u64) -> Option<GroupStatus> {
         let decides = self.decides.as_ref()?;
         let group = self.group.as_ref()?;
-        let raft_members = if decides.is_alone { None } else { group.raft_members() };
+        let raft_members = if decides.is_only_voter { None } else { group.raft_members() };
         let raft_members = self.sightings.locate(raft_members.unwrap_or_default());
         let candidates = self.candidates(now, &raft_members);
         let is_up = |id: VoterId| candidates.iter().any(|one| one.id == id && one.is_up);
@@ -476,7 +481,7 @@ impl<N: Connections> Driver<N> {
             }
             (None, None) => self.pending_orders.advice(count, &candidates).unwrap_or_default(),
         };
-        let term = self.led.map_or(0, |leader| leader.term);
+        let term = self.led.map_or(0, |leadership| leadership.term);
         let removed =
             self.pending_orders.excluded(&candidates).iter().map(|one| one.member).collect();
         let mut status = GroupStatus { term, voters, removed, advice };

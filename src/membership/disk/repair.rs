@@ -1,6 +1,6 @@
 //! Lets `larder server` start although a small file of a member is damaged, if the server can do without that file.
 //!
-//! Most of these files are copies of what the authority knows. Such a file is renamed to `NAME.damaged`, and the member
+//! Most of these files are copies of what the leader knows. Such a file is renamed to `NAME.damaged`, and the member
 //! goes on as if it had never had one. Originals stay, so that the start fails with their advice: the slot table and the
 //! metadata of a coordinator that decides alone, and the identities of that coordinator's nodes.
 
@@ -29,14 +29,14 @@ impl DataDir {
             data.set_aside_if_damaged(IDENTITY, data.identity())?;
             data.set_aside_if_damaged(GROUP, data.check_voter())?;
         }
-        let has_one_owner = table.is_some_and(|table| table.members.len() == 1);
+        let has_one_primary = table.is_some_and(|table| table.members.len() == 1);
         for node in nodes {
             let node = Self::open_repaired(&node.to_string_lossy())?;
             node.set_aside_if_damaged(METADATA, node.metadata())?;
             let identity = node.path.join(IDENTITY);
             let has_run = node.path.join(INCARNATION).exists();
             ensure!(
-                !(has_one_owner && has_run) || identity.exists() && node.identity().is_ok(),
+                !(has_one_primary && has_run) || identity.exists() && node.identity().is_ok(),
                 "{} is missing or damaged: restore it. If this server is alone, you can remove {} instead, and it \
                  keeps its keys",
                 identity.display(),

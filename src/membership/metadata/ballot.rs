@@ -1,4 +1,4 @@
-//! The authority's part in a change of `colocate`, which `cluster/migration/colocation.rs` describes.
+//! The leader's part in a change of `colocate`, which `cluster/migration/colocation.rs` describes.
 
 use super::roll::Roll;
 use crate::cluster::Table;
@@ -113,7 +113,7 @@ impl Ballot<'_> {
         }
     }
 
-    /// Checks what the nodes have found against the memory of its next owners.
+    /// Checks what the nodes have found against the memory of its next primaries.
     fn check_sizes(&self, added: Option<&str>) -> Option<Refusal> {
         let members = self.table.members.iter();
         let nodes: Vec<(u16, &str, &Survey)> = members
@@ -128,7 +128,7 @@ impl Ballot<'_> {
                 }
             }
             let owns = |prefix: &&str| {
-                self.table.slots.get(Rules::slot_of_prefix(prefix)).owner == Some(number)
+                self.table.slots.get(Rules::slot_of_prefix(prefix)).primary == Some(number)
             };
             let is_too_large = node.room.is_some_and(|room| arriving.bytes > room)
                 || node.bytes_max > 0 && arriving.keys > 0 && all.bytes > node.bytes_max

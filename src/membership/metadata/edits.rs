@@ -1,4 +1,4 @@
-//! What each edit makes of the metadata, and when the authority refuses it.
+//! What each edit makes of the metadata, and when the leader refuses it.
 
 use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};

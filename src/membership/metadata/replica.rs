@@ -36,7 +36,7 @@ pub(crate) enum Taken {
     New,
     /// The grant must be ignored.
     Refused,
-    /// The same, and the authority needs this edit, unless the grant was merely delayed.
+    /// The same, and the leader needs this edit, unless the grant was merely delayed.
     Behind(Edit),
 }
 
@@ -99,7 +99,7 @@ impl Replica {
     pub(crate) fn open(server: Arc<Server>, settings: &Settings, table: &Table) -> Result<Self> {
         let data = settings.data.as_ref();
         let mut metadata = data.map(DataDir::metadata).transpose()?.unwrap_or_default();
-        if settings.kind == Kind::Authority
+        if settings.kind == Kind::OnlyVoter
             && table.epoch == 0
             && !metadata.stamp.supports(Feature::Metadata)
         {

@@ -21,7 +21,7 @@ pub(crate) enum Event {
     Answered(NodeId, Answer),
     /// A coordinator is connected.
     Coordinator(NodeId),
-    /// Another process also acts as the authority.
+    /// Another process also acts as the leader.
     Rival(NodeId),
     /// The last connection to a member is closed.
     Closed(NodeId),
@@ -68,7 +68,7 @@ pub(crate) trait Connections {
     /// Returns the protocol versions of the other members, and which members were refused.
     fn spoken(&mut self) -> NegotiatedVersions;
 
-    /// Says whether the authority or a voter is missing: then the search for coordinators is quick.
+    /// Says whether the leader or a voter is missing: then the search for coordinators is quick.
     fn set_missing(&mut self, is_missing: bool);
 
     /// Returns why the addresses with which this member has started lead to no other one.
@@ -108,8 +108,8 @@ pub(crate) trait Connections {
     /// Returns whether there is a connection to a member.
     fn reaches(&self, id: NodeId) -> bool;
 
-    /// Returns whether another process claims to be the only authority.
-    fn is_authority(&self, id: NodeId) -> bool;
+    /// Returns whether another process claims to be the only leader.
+    fn is_leader(&self, id: NodeId) -> bool;
 
     /// Tries to connect to a node's port for clients, unless that was done a moment ago.
     fn probe(&mut self, id: NodeId, address: String);

@@ -1,7 +1,7 @@
 //! Decides which addresses to dial, and when: the members named by `--join`, and coordinators whose connection was lost.
 //! Kademlia finds the unknown ones.
 //!
-//! The search is quick while no authority is heard or a voter is missing. It goes on slowly after that, because a member
+//! The search is quick while no leader is heard or a voter is missing. It goes on slowly after that, because a member
 //! that was started without `--join` may know nobody, and can only be found.
 
 use super::address::socket_addr;
@@ -15,8 +15,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// Minimum and maximum pause between attempts. It doubles, with jitter. The maximum is shorter than the time that an
-/// authority gives members to return after a start or a pause (`RETURN_MS`).
+/// Minimum and maximum pause between attempts. It doubles, with jitter. The maximum is shorter than the time that a
+/// leader gives members to return after a start or a pause (`RETURN_MS`).
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How often a member that misses nobody looks for more.
@@ -56,7 +56,7 @@ pub(crate) struct Discovery {
     seeds: Vec<Seed>,
     /// When they were last dialled.
     seeded: Option<Instant>,
-    /// No authority is heard, or a voter is missing.
+    /// No leader is heard, or a voter is missing.
     is_missing: bool,
     results: (mpsc::Sender<Resolved>, mpsc::Receiver<Resolved>),
     coordinators: BTreeMap<PeerId, Coordinator>,
@@ -85,7 +85,7 @@ impl Discovery {
         }
     }
 
-    /// Records whether the authority or a voter is missing.
+    /// Records whether the leader or a voter is missing.
     pub(crate) fn set_missing(&mut self, is_missing: bool) {
         if is_missing && !self.is_missing {
             self.next = self.next.min(Instant::now() + PAUSE_MAX.mul_f64(0.5 + fastrand::f64()));
@@ -93,7 +93,7 @@ impl Discovery {
         self.is_missing = is_missing;
     }
 
-    /// Returns whether the authority or a voter is missing.
+    /// Returns whether the leader or a voter is missing.
     pub(crate) fn is_missing(&self) -> bool {
         self.is_missing
     }
@@ -139,7 +139,7 @@ impl Discovery {
         self.pause = if is_settled {
             RECHECK_AFTER
         } else if has_coordinator && !has_lost {
-            // The authority may only be overloaded, and a burst of lookups would add to that.
+            // The leader may only be overloaded, and a burst of lookups would add to that.
             PAUSE_MAX
         } else {
             (2 * self.pause).min(PAUSE_MAX)

@@ -97,8 +97,8 @@ impl Connections for Network {
         self.contacts.contains_key(&id)
     }
 
-    fn is_authority(&self, id: NodeId) -> bool {
-        self.contacts.get(&id).is_some_and(|contact| contact.kind == Some(Kind::Authority))
+    fn is_leader(&self, id: NodeId) -> bool {
+        self.contacts.get(&id).is_some_and(|contact| contact.kind == Some(Kind::OnlyVoter))
     }
 
     fn probe(&mut self, id: NodeId, address: String) {

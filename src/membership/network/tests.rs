@@ -16,14 +16,14 @@ fn start(key: &ClusterKey, kind: Kind, join: Vec<String>) -> (Network, PeerId) {
 #[tokio::test(flavor = "current_thread")]
 async fn only_lookups_under_way_are_remembered() {
     let key = ClusterKey::generate().unwrap();
-    let (mut authority, peer) = start(&key, Kind::Authority, Vec::new());
-    let address = authority.listening().await.unwrap();
+    let (mut leader, peer) = start(&key, Kind::OnlyVoter, Vec::new());
+    let address = leader.listening().await.unwrap();
     let (mut node, _) = start(&key, Kind::Node, vec![address.to_string()]);
     node.looked_up.insert(peer);
     let connecting = async { while !matches!(node.next().await, Event::Coordinator(_)) {} };
     let serving = async {
         loop {
-            drop(authority.next().await);
+            drop(leader.next().await);
         }
     };
     timeout(Duration::from_secs(20), async {
@@ -37,10 +37,10 @@ async fn only_lookups_under_way_are_remembered() {
     assert!(node.looked_up.is_empty(), "{:?}", node.looked_up);
 }
 
-/// After a power failure, the authority may be started on another machine, with `--join` to a node that only knows the
+/// After a power failure, the leader may be started on another machine, with `--join` to a node that only knows the
 /// other coordinators.
 #[tokio::test(flavor = "current_thread")]
-async fn a_member_that_finds_no_authority_can_be_found() {
+async fn a_member_that_finds_no_leader_can_be_found() {
     let key = ClusterKey::generate().unwrap();
     let (mut follower, _) = start(&key, Kind::Coordinator, Vec::new());
     let address = follower.listening().await.unwrap();
@@ -70,7 +70,7 @@ async fn a_member_that_finds_no_authority_can_be_found() {
 async fn a_node_without_a_coordinator_forgets_none() {
     let (mut node, peer) = start(&ClusterKey::generate().unwrap(), Kind::Node, Vec::new());
     let address: SocketAddr = ([127, 0, 0, 1], 1).into();
-    node.discovery.found(peer, Kind::Authority, &[multiaddr(address)]);
+    node.discovery.found(peer, Kind::OnlyVoter, &[multiaddr(address)]);
     node.discovery.lost(&peer);
     node.cannot_reach(&multiaddr(address), &Failure::OtherCluster);
     assert_eq!(node.discovery.coordinators(), [address.to_string()]);

@@ -12,9 +12,9 @@ impl Driver {
     pub(super) fn follow_stop(&mut self, from: NodeId, progress: &Progress, channel: Channel) {
         let now = now_ms();
         // The successor of a deposed leader calls the stop off.
-        let is_authority =
-            self.authority.is_some_and(|(id, ..)| id == from) && now < self.granted_ms + LEASE_MS;
-        if is_authority && progress.is_sealing {
+        let is_leader =
+            self.leader.is_some_and(|(id, ..)| id == from) && now < self.granted_ms + LEASE_MS;
+        if is_leader && progress.is_sealing {
             self.seal_for(progress, now);
         }
         let table = self.lease.table();
@@ -25,8 +25,7 @@ impl Driver {
         let is_saved = readiness.is_saved;
         self.network.answer(channel, Answer::Readiness(readiness));
         let may_end = progress.is_sealing || !table.has_slots(self.cluster.id);
-        if progress.phase >= Phase::Closing && is_authority && may_end && !self.server.is_stopping()
-        {
+        if progress.phase >= Phase::Closing && is_leader && may_end && !self.server.is_stopping() {
             if !self.server.process.is_alone() {
                 tracing::info!(is_saved, "stopping with the cluster");
             }

@@ -29,7 +29,7 @@ const INDEX_PART: u64 = 8;
 /// A node's work for a proposal.
 struct Work {
     id: u32,
-    /// The affected keys, by the member number of their next owner.
+    /// The affected keys, by the member number of their next primary.
     found: Vec<(u16, Bulk)>,
     /// The vote on the last stage, once keys are being copied. That ends when the sender is dropped.
     copy: Option<(Vote, oneshot::Sender<()>)>,
@@ -81,7 +81,7 @@ impl Driver {
         SlotSet::all().without(&self.lease.retained()).without(&self.cluster.imports.slots())
     }
 
-    /// Follows the process. Returns a heartbeat if the authority waits for one.
+    /// Follows the process. Returns a heartbeat if the leader waits for one.
     pub(super) fn advance_colocation(&mut self, now: u64) -> Vec<NodeAction> {
         if !self.server.metadata.was_granted() {
             return Vec::new();
@@ -123,7 +123,7 @@ impl Driver {
                 table
                     .slots
                     .get(slot)
-                    .owner
+                    .primary
                     .iter()
                     .for_each(|&to| *found.entry(to).or_default() += bulk);
             }

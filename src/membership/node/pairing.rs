@@ -1,6 +1,6 @@
-//! Carries out the [`Duty`] of a node in a pair: starts and ends streams, and turns a standby into an owner and back.
+//! Carries out the [`Duty`] of a node in a pair: starts and ends streams, and turns a standby into a primary and back.
 
-use super::bequest::Bequest;
+use super::slot_notes::SlotNotes;
 use super::{Driver, ended};
 use crate::cluster::failover::pairs::Duty;
 use crate::cluster::{NodeAction, NodeId, SLOTS, SlotSet, now_ms};
@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinHandle;
 
-/// After a switchover, the new owner waits at most this long for the former one to be in sync, before it serves.
+/// After a switchover, the new primary waits at most this long for the former one to be in sync, before it serves.
 const REVERSAL_MS: u64 = 1000;
 
 /// Who writes to the store.
@@ -29,7 +29,7 @@ enum Writer {
     Stream(u64),
     /// That stream, until it is closed.
     Closing(u64),
-    /// Nobody: it has the keys of this owner, which has dropped it as its standby.
+    /// Nobody: it has the keys of this primary, which has dropped it as its standby.
     Dropped(NodeId),
     /// Nobody: it has the keys of a file, or loads them.
     Snapshot,
@@ -59,12 +59,12 @@ pub(super) struct Pairing {
     sending: Option<Sending>,
     /// What a standby that was dropped lacks.
     backlog: Option<(NodeId, Retained)>,
-    /// The owner whose keys the last incoming stream has brought.
+    /// The primary whose keys the last incoming stream has brought.
     followed: Option<NodeId>,
     closing: Option<JoinHandle<Remains>>,
     replicating: Option<JoinHandle<bool>>,
-    bequest: Bequest,
-    /// During a switchover to this node, until it sends: the former owner, and what that lacks.
+    slot_notes: SlotNotes,
+    /// During a switchover to this node, until it sends: the former primary, and what that lacks.
     reversal: Option<(NodeId, Reversal)>,
     /// Until when it then waits for its standby.
     reversed_ms: u64,
@@ -85,7 +85,7 @@ impl Pairing {
             followed: None,
             closing: None,
             replicating: None,
-            bequest: Bequest::register(node),
+            slot_notes: SlotNotes::register(node),
             reversal: None,
             reversed_ms: 0,
             is_sealed_whole: false,
@@ -144,17 +144,17 @@ impl Driver {
     pub(super) fn follow_duty(&mut self) {
         let duty = self.lease.duty();
         let before = std::mem::replace(&mut self.pairing.duty, duty.clone());
-        let is_owner = matches!(duty, Duty::Serve | Duty::Send { .. });
+        let is_primary = matches!(duty, Duty::Serve | Duty::Send { .. });
         let is_deposed =
             matches!((&before, &duty), (_, Duty::Receive { .. }) | (Duty::Send { .. }, Duty::Idle));
         if is_deposed && self.pairing.writer == Writer::Own {
-            self.node.replication.estate.disown();
+            self.node.replication.file_notes.disown();
             inheritance::abdicate(&self.node);
         }
         let has_lost_keys = match before {
-            _ if is_owner => false,
+            _ if is_primary => false,
             Duty::Send { stream, .. } => !self.has_switched_over(self.cluster.id, stream),
-            // An owner that leaves in order has handed its slots over, and may still be sending replies.
+            // A primary that leaves in order has handed its slots over, and may still be sending replies.
             _ => matches!(before, Duty::Serve) && !self.published.slots().is_empty(),
         };
         if has_lost_keys {
@@ -166,7 +166,7 @@ impl Driver {
             if let Some(task) = self.pairing.replicating.take() {
                 task.abort();
             }
-            if is_owner {
+            if is_primary {
                 tracing::info!(stream = sending.stream, "the stream to the standby has ended");
                 let retained = sending.sender.revoke().filter(|_| self.lease.table().has_tenures());
                 self.pairing.backlog = retained.map(|retained| (sending.to, retained));
@@ -174,7 +174,7 @@ impl Driver {
                 sending.sender.finish();
             }
         }
-        self.pairing.backlog.take_if(|_| !is_owner);
+        self.pairing.backlog.take_if(|_| !is_primary);
         let table = self.lease.table();
         self.node
             .replication
@@ -197,11 +197,11 @@ impl Driver {
         }
     }
 
-    /// Returns whether an owner's stream has ended with a switchover, so that the standby had all of it.
-    fn has_switched_over(&self, owner: NodeId, stream: u64) -> bool {
+    /// Returns whether a primary's stream has ended with a switchover, so that the standby had all of it.
+    fn has_switched_over(&self, primary: NodeId, stream: u64) -> bool {
         let table = self.lease.table();
         let mut takeovers = table.members.keys().flat_map(|&number| table.takeovers(number));
-        takeovers.any(|it| it.from == owner && it.stream == stream && it.is_planned)
+        takeovers.any(|it| it.from == primary && it.stream == stream && it.is_planned)
     }
 
     /// Ends all that would pass this node's state on: its standby may have taken over, and has not seen all of it.
@@ -230,7 +230,7 @@ impl Driver {
             self.forget_state();
         }
         let is_heir = matches!(self.pairing.duty, Duty::Promote { .. });
-        if matches!(self.pairing.writer, Writer::Dropped(owner) if !is_heir && !self.may_continue(owner))
+        if matches!(self.pairing.writer, Writer::Dropped(primary) if !is_heir && !self.may_continue(primary))
         {
             self.forget_state();
         }
@@ -240,7 +240,7 @@ impl Driver {
             (Writer::Snapshot, _) if self.file.is_busy() => {}
             (Writer::Snapshot, Duty::Load) => self.file.load(self.lease.brought()),
             (Writer::Snapshot, Duty::Discard(why)) => {
-                self.node.replication.estate.void(true);
+                self.node.replication.file_notes.void(true);
                 self.file.discard(why);
             }
             (Writer::Snapshot, Duty::Promote { .. }) => {
@@ -248,18 +248,18 @@ impl Driver {
                 self.promote(true);
             }
             (writer, Duty::Receive { stream, from }) if writer != Writer::Stream(stream) => {
-                tracing::info!(owner = from.address, stream, "this node is a standby");
+                tracing::info!(primary = from.address, stream, "this node is a standby");
                 (self.pairing.writer, self.dirty) = (Writer::Stream(stream), SlotSet::default());
                 self.set_followed(Some(from.id));
                 self.hide();
-                self.describe_estate();
+                self.update_file_notes();
                 self.node.replication.expect(stream);
             }
             (Writer::Dropped(_), Duty::Promote { .. }) => self.promote(self.has_chosen_copy()),
             (Writer::Own, Duty::Promote { .. }) => self.promote(false),
             (Writer::Own, Duty::Send { stream, to }) if self.pairing.sending.is_none() => {
                 tracing::info!(standby = to.address, stream, "this node gets a standby");
-                self.bequeath();
+                self.note_slots();
                 // A stream has two reports at most.
                 let (report, reports) = channel(2);
                 let report = move |one: Report| drop(report.try_send(one));
@@ -272,17 +272,19 @@ impl Driver {
             }
             _ => {}
         }
-        self.describe_estate();
+        self.update_file_notes();
     }
 
-    /// Tells the files, and the authority, whose keys the store has.
-    fn describe_estate(&mut self) {
+    /// Tells the files, and the leader, whose keys the store has.
+    fn update_file_notes(&mut self) {
         let (node, provenance) = (&self.node, self.lease.provenance());
-        let estate = &node.replication.estate;
+        let file_notes = &node.replication.file_notes;
         match (self.pairing.writer, &self.pairing.duty, provenance) {
             (Writer::Own, Duty::Serve | Duty::Send { .. }, Some(provenance)) => {
-                estate.own(provenance, || {
-                    self.pairing.bequest.put(self.lease.heritage(), self.cluster.imports.tickets());
+                file_notes.own(provenance, || {
+                    self.pairing
+                        .slot_notes
+                        .put(self.lease.held_slots(), self.cluster.imports.tickets());
                     // Functions are in each file anyway, and coordinators send scripts again.
                     let kinds = node.notes.kinds().into_iter();
                     kinds
@@ -291,32 +293,32 @@ impl Driver {
                 });
             }
             (Writer::Stream(of), &Duty::Receive { stream, .. }, provenance) if of == stream => {
-                estate.expect(provenance);
+                file_notes.expect(provenance);
             }
-            _ => estate.disown(),
+            _ => file_notes.disown(),
         }
-        self.lease.set_copy(estate.copy());
+        self.lease.set_copy(file_notes.copy());
     }
 
     /// Returns whether the table has promoted this standby although it is behind, and it still has its copy.
     fn has_chosen_copy(&self) -> bool {
         let tenure = self.lease.table().tenure_of(self.cluster.id);
-        let copy = self.node.replication.estate.copy();
+        let copy = self.node.replication.file_notes.copy();
         tenure.zip(copy).is_some_and(|(it, copy)| it.is_behind() && it.heir_of == copy.basis)
     }
 
-    /// Returns whether the backlog of an owner may yet bring this node's copy up to date.
-    fn may_continue(&self, owner: NodeId) -> bool {
+    /// Returns whether the backlog of a primary may yet bring this node's copy up to date.
+    fn may_continue(&self, primary: NodeId) -> bool {
         let table = self.lease.table();
         let is_replaced =
-            table.stream_from(owner).is_some_and(|it| it.standby.id != self.cluster.id);
+            table.stream_from(primary).is_some_and(|it| it.standby.id != self.cluster.id);
         let is_free = matches!(self.pairing.duty, Duty::Idle | Duty::Receive { .. });
-        is_free && table.tenure_of(owner).is_some() && !is_replaced
+        is_free && table.tenure_of(primary).is_some() && !is_replaced
     }
 
-    fn set_followed(&mut self, owner: Option<NodeId>) {
-        self.pairing.followed = owner;
-        self.lease.set_followed(owner.filter(|_| self.lease.table().has_tenures()));
+    fn set_followed(&mut self, primary: Option<NodeId>) {
+        self.pairing.followed = primary;
+        self.lease.set_followed(primary.filter(|_| self.lease.table().has_tenures()));
     }
 
     /// Lets this node write to the store again.
@@ -343,43 +345,44 @@ impl Driver {
 
     /// Gathers what a final snapshot needs, once nothing changes it. Returns the slots, unless the node has no valid keys.
     /// Afterwards, it is as if it had loaded that snapshot.
-    pub(super) fn gather_estate(&mut self) -> Option<SlotSet> {
-        let (heritage, tickets) = match (self.pairing.writer, &self.pairing.duty) {
+    pub(super) fn gather_file_notes(&mut self) -> Option<SlotSet> {
+        let (held_slots, tickets) = match (self.pairing.writer, &self.pairing.duty) {
             (Writer::Own, Duty::Serve | Duty::Send { .. }) => {
-                self.bequeath();
-                (self.lease.heritage(), self.cluster.imports.tickets())
+                self.note_slots();
+                (self.lease.held_slots(), self.cluster.imports.tickets())
             }
             (Writer::Closing(of), Duty::Receive { stream, .. } | Duty::Promote { stream })
                 if self.pairing.is_sealed_whole && of == *stream =>
             {
-                self.pairing.bequest.take()
+                self.pairing.slot_notes.take()
             }
-            (Writer::Snapshot, _) => self.pairing.bequest.take(),
+            (Writer::Snapshot, _) => self.pairing.slot_notes.take(),
             _ => return None,
         };
         inheritance::take_over(&self.node);
         self.cluster.imports.restore(tickets.clone());
         // Other rules of `colocate` may give it the keys of any slot.
-        let mut slots = if self.colocation.is_pending { SlotSet::all() } else { heritage.slots() };
+        let mut slots =
+            if self.colocation.is_pending { SlotSet::all() } else { held_slots.slots() };
         slots.add(&self.cluster.imports.complete_slots());
-        self.pairing.bequest.put(heritage, tickets);
+        self.pairing.slot_notes.put(held_slots, tickets);
         self.pairing.writer = Writer::Snapshot;
         Some(slots)
     }
 
-    /// Declares void all that the node has, as a former owner, as a standby, or from a snapshot.
+    /// Declares void all that the node has, as a former primary, as a standby, or from a snapshot.
     pub(super) fn forget_state(&mut self) {
-        self.node.replication.estate.void(false);
+        self.node.replication.file_notes.void(false);
         self.own_store();
         self.cluster.imports.close(0..SLOTS as u16, 0);
         (self.dirty, self.resting) = (SlotSet::all(), SlotSet::default());
-        self.pairing.bequest.take();
+        self.pairing.slot_notes.take();
         self.pairing.reversal = None;
         inheritance::abdicate(&self.node);
         self.node.ledger.thaw();
     }
 
-    /// Takes the owner's place. `is_whole` says whether the store has its state.
+    /// Takes the primary's place. `is_whole` says whether the store has its state.
     fn promote(&mut self, is_whole: bool) {
         if !is_whole {
             tracing::error!(
@@ -387,8 +390,9 @@ impl Driver {
             );
             self.forget_state();
         }
-        let (is_standby, estate) = (!self.pairing.has_snapshot(), &self.node.replication.estate);
-        let age_s = (unix_us() / 1000).saturating_sub(estate.changed_unix_ms()) / 1000;
+        let (is_standby, file_notes) =
+            (!self.pairing.has_snapshot(), &self.node.replication.file_notes);
+        let age_s = (unix_us() / 1000).saturating_sub(file_notes.changed_unix_ms()) / 1000;
         if is_whole
             && self.lease.table().tenure_of(self.cluster.id).is_some_and(|it| it.is_behind())
         {
@@ -404,19 +408,19 @@ impl Driver {
         }
         self.node.completions.forget_notes();
         self.server.channels.forget_notes();
-        let (heritage, tickets) = self.pairing.bequest.take();
+        let (held_slots, tickets) = self.pairing.slot_notes.take();
         if is_standby {
             // Keys expire from now on, and hidden ones would do so without a notification.
-            self.hidden = SlotSet::all().without(&heritage.slots());
+            self.hidden = SlotSet::all().without(&held_slots.slots());
             self.node.store.hide(&self.hidden);
         }
         // Transactions may be applied from now on.
-        estate.void(false);
+        file_notes.void(false);
         self.own_store();
         inheritance::take_over(&self.node);
         self.node.ledger.thaw();
         self.cluster.imports.restore(tickets);
-        let actions = self.lease.promote(now_ms(), heritage);
+        let actions = self.lease.promote(now_ms(), held_slots);
         self.resting = self.lease.retained();
         // The stream may have ended between the held epochs and the end of their tickets.
         self.resting.runs().into_iter().for_each(|run| self.cluster.imports.settle(run));
@@ -425,7 +429,7 @@ impl Driver {
             if is_standby { "this standby takes over" } else { "this node is back with its keys" };
         tracing::info!(slots = self.resting.len(), "{event}");
         self.follow_duty();
-        self.describe_estate();
+        self.update_file_notes();
         // The log must not pass for that of the last tenure once anything is served.
         if self.node.log.promised().is_some() {
             self.steps.push_back(Step::Replicate);
@@ -434,10 +438,10 @@ impl Driver {
     }
 
     /// Tells the standby and the files which keys are valid, if that has changed.
-    pub(super) fn bequeath(&self) {
-        let is_owner = matches!(self.pairing.duty, Duty::Serve | Duty::Send { .. });
-        if is_owner && !self.pairing.is_mirror() {
-            self.pairing.bequest.note(&self.node, self.lease.heritage());
+    pub(super) fn note_slots(&self) {
+        let is_primary = matches!(self.pairing.duty, Duty::Serve | Duty::Send { .. });
+        if is_primary && !self.pairing.is_mirror() {
+            self.pairing.slot_notes.note(&self.node, self.lease.held_slots());
         }
     }
 
@@ -469,10 +473,10 @@ impl Driver {
                             is_complete && self.pairing.writer == Writer::Closing(stream);
                         self.promote(is_whole || self.has_chosen_copy());
                     }
-                    (_, Some(owner))
-                        if remains != Remains::Fragments && self.may_continue(owner) =>
+                    (_, Some(primary))
+                        if remains != Remains::Fragments && self.may_continue(primary) =>
                     {
-                        self.pairing.writer = Writer::Dropped(owner);
+                        self.pairing.writer = Writer::Dropped(primary);
                     }
                     _ => self.forget_state(),
                 }

@@ -1,4 +1,4 @@
-//! Carries the inquiries about transactions in doubt (`cluster/commit.rs`). The authority relays them, as it is the one
+//! Carries the inquiries about transactions in doubt (`cluster/commit.rs`). The leader relays them, as it is the one
 //! member that every node with a lease reaches.
 
 use super::Driver;
@@ -47,7 +47,7 @@ impl Recovery {
         now_ms >= self.asks_from_ms
     }
 
-    /// Returns whether slots have got their next owner without this node, and other parties may have counted on the
+    /// Returns whether slots have got their next primary without this node, and other parties may have counted on the
     /// loss of their keys.
     pub(super) fn forfeits(&self, taken: &Taken, table: &Table) -> bool {
         taken
@@ -146,8 +146,8 @@ impl Driver {
     }
 
     pub(super) fn send_inquiries(&mut self, inquiries: Vec<Inquiry>) {
-        if let Some((authority, ..)) = self.authority.filter(|_| !inquiries.is_empty()) {
-            self.network.ask(authority, Request::Inquiries(self.lease.table().epoch, inquiries));
+        if let Some((leader, ..)) = self.leader.filter(|_| !inquiries.is_empty()) {
+            self.network.ask(leader, Request::Inquiries(self.lease.table().epoch, inquiries));
         }
     }
 }

@@ -36,7 +36,7 @@ impl Driver {
     /// Begins to save, once nothing changes the store.
     pub(super) fn save(&mut self, now: u64) {
         let provenance = self.life.seal().and_then(|seal| seal.provenance.clone());
-        let slots = provenance.as_ref().and_then(|_| self.gather_estate());
+        let slots = provenance.as_ref().and_then(|_| self.gather_file_notes());
         match provenance.zip(slots) {
             Some((provenance, slots)) if self.saves() => self.file.save(provenance, slots),
             Some(_) => self.life.saved(now, true, Some("it has no --snapshot-dir".to_owned())),

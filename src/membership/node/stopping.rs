@@ -19,7 +19,7 @@ impl Driver {
         self.node.saves.directory().is_some() && may_save && !self.life.is_retired()
     }
 
-    /// Tells the authority what to expect.
+    /// Tells the leader what to expect.
     pub(super) fn announce_intent(&mut self, now: u64) {
         let is_ending = self.cluster.is_ending.load(Relaxed) || self.server.is_stopping();
         let mut actions = self.lease.intend(now, self.saves(), is_ending);
@@ -208,7 +208,7 @@ impl Driver {
         self.server.stop();
     }
 
-    /// Returns whether the node owns slots in the last table, or has the keys of some that are between two owners.
+    /// Returns whether the node owns slots in the last table, or has the keys of some that are between two primaries.
     fn has_slots(&self) -> bool {
         self.lease.table().has_slots(self.cluster.id)
             || self.cluster.imports.has_complete()
@@ -228,7 +228,7 @@ impl Driver {
     }
 }
 
-/// Returns the log line of a node that stops with this table. `has_asked` is set if it has asked the authority to let it
+/// Returns the log line of a node that stops with this table. `has_asked` is set if it has asked the leader to let it
 /// leave.
 fn outcome(table: &Table, own: NodeId, has_asked: bool) -> &'static str {
     // If all nodes leave at once, the last ones may have given up their slots for others that have gone since.

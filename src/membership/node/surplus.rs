@@ -1,10 +1,10 @@
 //! Keeps the keys beyond a lowered `maxmemory` until they have migrated.
 //!
 //! Slots are shared out in proportion to `maxmemory`, so a node whose limit was lowered loses slots. If it evicted at
-//! once, it would drop keys for which their next owners have room. So the store keeps its earlier limit
+//! once, it would drop keys for which their next primaries have room. So the store keeps its earlier limit
 //! (`Budget::hold_surplus`) until the node has only its share, and the keys of the other slots are removed.
 //!
-//! A server that has just grown from a lone one may be the only owner so far. While it waits for the servers that
+//! A server that has just grown from a lone one may be the only primary so far. While it waits for the servers that
 //! `--join` names, it offers its earlier limit as its capacity. Otherwise the first of them would get half of all keys,
 //! and evict those that a later one has room for.
 
@@ -20,7 +20,7 @@ pub(super) struct Surplus {
     /// The number of the node's slots when that last changed during a hold, and when it did.
     slots: u16,
     changed_ms: Option<u64>,
-    /// The table has had all the owners that `--join` lets one expect, or they have taken too long.
+    /// The table has had all the primaries that `--join` lets one expect, or they have taken too long.
     is_complete: bool,
 }
 

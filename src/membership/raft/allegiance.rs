@@ -3,7 +3,7 @@
 //! openraft handles nothing while its log syncs. So the leader asks the voters beside it whether they have stored a vote
 //! for a later leader. A vote counts only once it is stored, so nobody has been elected while a majority says no.
 
-use super::types::{Call, Leader, Return, VoterSets, voters};
+use super::types::{Call, Leadership, Return, VoterSets, voters};
 use super::{ANSWER, Group, Phase};
 use crate::cluster::{GroupRule, VoterId, holds, now_ms};
 use crate::membership::tasks::timeout;
@@ -22,12 +22,12 @@ fn is_majority(sets: &VoterSets, sure: &BTreeSet<VoterId>) -> bool {
 
 impl Group {
     /// Returns whether this voter has stored no vote for a later leader.
-    fn follows(&self, leader: Leader) -> bool {
+    fn follows(&self, leader: Leadership) -> bool {
         matches!(&self.phase, Phase::Running(running) if running.log.leader() <= leader)
     }
 
     /// Answers [`Call::Follows`].
-    pub(super) fn pledge(&mut self, leader: Leader, is_stuck: bool) -> Option<Return> {
+    pub(super) fn pledge(&mut self, leader: Leadership, is_stuck: bool) -> Option<Return> {
         let Phase::Running(running) = &self.phase else { return None };
         if running.log.leader() == leader && !is_stuck {
             self.loyal_until_ms = now_ms() + LOYAL_MS;
@@ -37,7 +37,10 @@ impl Group {
     }
 
     /// Asks the voters. The result tells whether nobody had been elected after `leader` at the time of this call.
-    pub(super) fn ask_voters(&self, leader: Leader) -> impl Future<Output = bool> + Send + use<> {
+    pub(super) fn ask_voters(
+        &self,
+        leader: Leadership,
+    ) -> impl Future<Output = bool> + Send + use<> {
         let (own, mut sets, mut is_stuck) = (self.directory.id(), VoterSets::new(), false);
         if let Phase::Running(running) = &self.phase {
             // The log may be one change of the voters ahead. Majorities before and after one change overlap.

@@ -1,6 +1,6 @@
 //! The leader's part of [`Group`].
 
-use super::types::{Call, Leader, LogId, Proposal, Raft, VoterAddress};
+use super::types::{Call, Leadership, LogId, Proposal, Raft, VoterAddress};
 use super::{ANSWER, Event, Group, Phase, Running, TaskEvent};
 use crate::cluster::metadata::{Metadata, Patch};
 use crate::cluster::{
@@ -23,7 +23,7 @@ const CHANGE: Duration = Duration::from_secs(5);
 
 impl Group {
     /// Returns the leadership of this coordinator, if it is the leader.
-    pub(in crate::membership) fn leading(&self) -> Option<Leader> {
+    pub(in crate::membership) fn leading(&self) -> Option<Leadership> {
         let Phase::Running(running) = &self.phase else { return None };
         let metrics = running.metrics.borrow();
         let leader = *metrics.vote.leader_id();
@@ -32,7 +32,7 @@ impl Group {
     }
 
     /// Waits until a new leader has all committed entries. [`Event::Leads`] follows.
-    pub(in crate::membership) fn lead(&self, leader: Leader) {
+    pub(in crate::membership) fn lead(&self, leader: Leadership) {
         let Phase::Running(Running { raft, tables, .. }) = &self.phase else { return };
         let (raft, tables) = (raft.clone(), tables.clone());
         self.spawn(async move {
@@ -48,7 +48,7 @@ impl Group {
     }
 
     /// Starts to confirm the leadership. [`Event::Confirmed`] follows.
-    pub(in crate::membership) fn confirm(&self, leader: Leader, number: u64) {
+    pub(in crate::membership) fn confirm(&self, leader: Leadership, number: u64) {
         let Phase::Running(Running { raft, .. }) = &self.phase else { return };
         let (raft, is_followed) = (raft.clone(), self.ask_voters(leader));
         self.spawn(async move {
@@ -73,7 +73,12 @@ impl Group {
 
     /// Proposes a table. [`Event::Written`] follows, unless the leadership is lost: then this coordinator does not
     /// learn the result.
-    pub(in crate::membership) fn propose(&self, leader: Leader, expected: Epoch, update: Update) {
+    pub(in crate::membership) fn propose(
+        &self,
+        leader: Leadership,
+        expected: Epoch,
+        update: Update,
+    ) {
         let Phase::Running(Running { raft, .. }) = &self.phase else { return };
         let raft = raft.clone();
         self.spawn(async move {
@@ -88,7 +93,7 @@ impl Group {
     }
 
     /// Does the same for the metadata, with [`Event::Patched`].
-    pub(in crate::membership) fn propose_patch(&self, leader: Leader, patch: Patch) {
+    pub(in crate::membership) fn propose_patch(&self, leader: Leadership, patch: Patch) {
         let Some(raft) = self.raft() else { return };
         // No table follows from this update.
         let update = Table::default().update_since(0);
@@ -210,7 +215,7 @@ impl Group {
 
 /// Returns whether this voter is still `leader` and has all committed entries, or `None` if it is no longer the leader,
 /// or has stopped.
-async fn confirm(raft: &Raft, leader: Leader) -> Option<bool> {
+async fn confirm(raft: &Raft, leader: Leadership) -> Option<bool> {
     match timeout(ANSWER, raft.ensure_linearizable()).await {
         // After another election, the leadership differs.
         Ok(Ok(last)) => {

@@ -1,13 +1,13 @@
 //! The durable log of a voter, in one file. Each line is a record with its checksum, and is synced before it is
 //! acknowledged. Records that may be lost wait for the next such write ([`Sink::add_later`]): openraft stands still while
-//! the disk syncs, and slots between two owners wait for it.
+//! the disk syncs, and slots between two primaries wait for it.
 //!
 //! An incomplete last line was never acknowledged, so it is removed at the next start. Any other unreadable line means
 //! that the file is damaged. The file is synced before its content is used, because the last process may have ended
 //! before doing so.
 
 use super::machine::Snapshots;
-use super::types::{BATCH_BYTES, Entry, Leader, LogId, StorageError, Tables, Vote, weight};
+use super::types::{BATCH_BYTES, Entry, Leadership, LogId, StorageError, Tables, Vote, weight};
 use crate::cluster::{GroupRule, VoterId, holds, now_ms};
 use crate::filesystem::reserve;
 use crate::membership::{disk, tasks};
@@ -240,7 +240,7 @@ impl Log {
     }
 
     /// Returns for whom the last vote on disk is.
-    pub(super) fn leader(&self) -> Leader {
+    pub(super) fn leader(&self) -> Leadership {
         *lock(&self.content).vote.unwrap_or_default().leader_id()
     }
 

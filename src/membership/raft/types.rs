@@ -28,7 +28,7 @@ pub(super) type Entry = openraft::Entry<Tables>;
 pub(super) type LogId = openraft::LogId<VoterId>;
 pub(super) type Vote = openraft::Vote<VoterId>;
 /// A leadership: term and voter.
-pub(in crate::membership) type Leader = CommittedLeaderId<VoterId>;
+pub(in crate::membership) type Leadership = CommittedLeaderId<VoterId>;
 pub(super) type StorageError = openraft::StorageError<VoterId>;
 pub(super) type Membership = openraft::StoredMembership<VoterId, VoterAddress>;
 pub(super) type Meta = SnapshotMeta<VoterId, VoterAddress>;
@@ -45,7 +45,7 @@ pub(in crate::membership) struct VoterAddress {
 /// table. A leader of an earlier term cannot know which leases are currently valid.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::membership) struct Proposal {
-    pub(super) leader: Leader,
+    pub(super) leader: Leadership,
     pub(super) expected: Epoch,
     pub(super) update: Update,
     /// A change of the metadata, which does not depend on `expected`.
@@ -94,7 +94,7 @@ pub(super) enum Call {
     Elect,
     /// Asks whether the receiver has stored no vote for a later leader. `is_stuck`: the sender's disk does not respond.
     Follows {
-        leader: Leader,
+        leader: Leadership,
         is_stuck: bool,
     },
 }

@@ -54,7 +54,7 @@ impl Audit {
     }
 
     /// Returns how many nodes serve a slot now.
-    fn owners(&self, slot: u16) -> usize {
+    fn primaries(&self, slot: u16) -> usize {
         let serves = |&(&process, fence): &(&Process, &Arc<Fence>)| {
             executor::is_alive(process) && fence.check(slot, executor::local_ms(process)).is_ok()
         };
@@ -62,8 +62,8 @@ impl Audit {
     }
 
     /// Checks that no two nodes serve the same slot.
-    pub(super) fn check_owners(&mut self) {
-        if let Some(slot) = self.slots.iter().copied().find(|&slot| self.owners(slot) > 1) {
+    pub(super) fn check_primaries(&mut self) {
+        if let Some(slot) = self.slots.iter().copied().find(|&slot| self.primaries(slot) > 1) {
             self.note(|| format!("two nodes serve slot {slot}"));
         }
     }
@@ -80,7 +80,7 @@ impl Audit {
     }
 
     pub(super) fn is_served(&self) -> bool {
-        self.slots.iter().all(|&slot| self.owners(slot) == 1)
+        self.slots.iter().all(|&slot| self.primaries(slot) == 1)
     }
 
     /// Returns the time until the first lease of a node ends, in milliseconds.

@@ -81,7 +81,7 @@ impl World {
 
     /// Plans that slots move, and that the leader ends at about the same time. Returns the time of that.
     pub(super) fn plan_election_in_move(self: &Rc<Self>, _: usize) -> u64 {
-        // By then, all slots have their owners and keys.
+        // By then, all slots have their primaries and keys.
         let resize_us = executor::now_us() + 4_000_000;
         self.at(resize_us, |world| world.resize(COORDINATORS, 4 << 30));
         let end_us = resize_us + executor::random(1_000_000..1_700_000);

@@ -1,4 +1,4 @@
-//! A key in each checked slot, which moves with it. Its owner reads and overwrites it at every step, and must find the
+//! A key in each checked slot, which moves with it. Its primary reads and overwrites it at every step, and must find the
 //! last write or nothing.
 
 use super::executor::Process;
@@ -9,15 +9,15 @@ use std::ops::Range;
 /// One in this many copies is lost, so that its move is cold.
 const LOST_ONE_IN: u64 = 5;
 
-/// Slots, each with the epoch in which it was taken from its owner: the ticket of that move.
+/// Slots, each with the epoch in which it was taken from its primary: the ticket of that move.
 type Taken = Vec<(Range<u16>, Epoch)>;
 
-/// A key that its owner has handed over. It is offered to all nodes forever, as if the owner never got a reply.
+/// A key that its primary has handed over. It is offered to all nodes forever, as if the primary never got a reply.
 #[derive(Clone, Copy)]
 struct Handover {
     ticket: Epoch,
     value: u64,
-    /// The term in which the owner was told to copy it.
+    /// The term in which the primary was told to copy it.
     term: u64,
 }
 
@@ -89,7 +89,7 @@ impl Keys {
             if let Some(copy) = node.copies.remove(&slot).filter(is_valid) {
                 node.values.insert(slot, copy.value);
                 self.moved += 1;
-                // Before the first leader, the authority is a file.
+                // Before the first election, the only voter decides, with a file.
                 self.moved_through_election += usize::from(copy.term != 0 && copy.term != term);
             }
         }

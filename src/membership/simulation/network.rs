@@ -176,7 +176,7 @@ fn dial(net: &Shared, one: Process, two: Process, us: u64) {
             let Some(member) = all.members.get_mut(&processes[own]) else { continue };
             let contact = Contact { process: processes[other], line, heard_us: executor::now_us() };
             let is_new = member.contacts.insert(ids[other], contact).is_none();
-            if kinds[other] == Kind::Authority && kinds[own] == Kind::Authority {
+            if kinds[other] == Kind::OnlyVoter && kinds[own] == Kind::OnlyVoter {
                 member.take(None, Event::Rival(ids[other]));
             } else if kinds[other].coordinates() && is_new {
                 member.take(None, Event::Coordinator(ids[other]));
@@ -304,9 +304,9 @@ impl Connections for Endpoint {
         None
     }
 
-    fn is_authority(&self, id: NodeId) -> bool {
+    fn is_leader(&self, id: NodeId) -> bool {
         let kind = |contact: &Contact, all: &Net| Some(all.members.get(&contact.process)?.kind);
-        self.contact(id, kind).flatten() == Some(Kind::Authority)
+        self.contact(id, kind).flatten() == Some(Kind::OnlyVoter)
     }
 
     fn probe(&mut self, id: NodeId, _: String) {

@@ -1,9 +1,9 @@
-//! The streams of simulated nodes. A standby has each write at once; while it cannot, its owner writes nothing.
+//! The streams of simulated nodes. A standby has each write at once; while it cannot, its primary writes nothing.
 
 use super::executor::{self, Process};
 use super::keys::Node;
 use super::world::World;
-use crate::cluster::failover::pairs::{Duty, Heritage};
+use crate::cluster::failover::pairs::{Duty, HeldSlots};
 use crate::cluster::{Lease, NodeAction, now_ms};
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) type Streams = BTreeMap<u64, Stream>;
 pub(super) struct Stream {
     standby: Option<Process>,
     /// What the standby has, once it is filled.
-    copy: Option<(Node, Heritage)>,
+    copy: Option<(Node, HeldSlots)>,
     is_stalled: bool,
 }
 
@@ -39,21 +39,21 @@ impl World {
                 }
                 stream
                     .copy
-                    .get_or_insert_with(|| (audit.keys.of(process).clone(), lease.heritage()));
+                    .get_or_insert_with(|| (audit.keys.of(process).clone(), lease.held_slots()));
                 return (lease.caught_up(now_ms(), number), true);
             }
             Duty::Promote { stream } => {
                 let stream = audit.streams.entry(stream).or_default();
                 let copy = stream.copy.clone();
-                // The former owner may not know yet.
+                // The former primary may not know yet.
                 stream.is_stalled = true;
-                let Some((keys, heritage)) = copy else {
+                let Some((keys, held_slots)) = copy else {
                     audit.note(|| "a standby takes over without a copy".to_owned());
                     return (Vec::new(), false);
                 };
                 audit.takeovers += 1;
                 *audit.keys.of(process) = keys;
-                return (lease.promote(now_ms(), heritage), true);
+                return (lease.promote(now_ms(), held_slots), true);
             }
             Duty::Idle | Duty::Serve | Duty::Load | Duty::Discard(_) => {}
         }
@@ -67,7 +67,7 @@ impl World {
             && let Some(Stream { copy: Some(copy), is_stalled: false, .. }) =
                 audit.streams.get_mut(&stream)
         {
-            *copy = (audit.keys.of(process).clone(), lease.heritage());
+            *copy = (audit.keys.of(process).clone(), lease.held_slots());
         }
     }
 }

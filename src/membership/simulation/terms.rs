@@ -4,7 +4,7 @@
 use super::executor;
 use crate::cluster::{GroupRule, NodeId, Table, now_ms, take_out};
 use crate::membership::DataDir;
-use crate::membership::raft::{Event, Group, Leader, VoterAddress};
+use crate::membership::raft::{Event, Group, Leadership, VoterAddress};
 use std::cell::RefCell;
 use std::future::Future;
 use std::path::Path;
@@ -29,7 +29,7 @@ pub(super) fn open(path: &Path) -> DataDir {
 }
 
 /// Waits until the voter is the leader.
-pub(super) async fn lead(group: &mut Group) -> Leader {
+pub(super) async fn lead(group: &mut Group) -> Leadership {
     loop {
         group.tick(now_ms());
         if let Some(leader) = group.leading() {

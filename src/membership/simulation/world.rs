@@ -247,9 +247,9 @@ impl World {
     async fn coordinate(self: Rc<Self>, host: usize, process: Process, identity: Identity) {
         let data = DataDir::open(self.path(host).to_str().unwrap()).unwrap();
         let table = data.read_table().unwrap();
-        // The first coordinator is always started as the authority.
+        // The first coordinator is always started as the leader.
         let decides = !data.is_in_group().unwrap() && (host == 0 || table.is_some());
-        let kind = if decides { Kind::Authority } else { Kind::Coordinator };
+        let kind = if decides { Kind::OnlyVoter } else { Kind::Coordinator };
         let endpoint = VoterAddress { member: identity.id, address: identity.address.clone() };
         let group = Group::new(&data, endpoint, decides).unwrap();
         let server = Server::new(
@@ -305,7 +305,7 @@ impl World {
         let mut lease = Lease::new(identity, capacity.get(), now_ms());
         lease.offer(self.hosts.borrow()[host].is_standby, String::new());
         let mut later: Vec<(u64, Later)> = Vec::new();
-        let (mut steps, mut epoch, mut authority) = (0, 0, None);
+        let (mut steps, mut epoch, mut leader) = (0, 0, None);
         loop {
             let now = now_ms();
             let mut actions = lease.resize(now, capacity.get());
@@ -342,11 +342,11 @@ impl World {
                                 audit.granted(process, &grant, origin.term, &origin.address, &net.led_us);
                             }
                             let now = now_ms();
-                            if !origin.is_accepted(from, authority) && lease.is_bound(now) {
+                            if !origin.is_accepted(from, leader) && lease.is_bound(now) {
                                 continue;
                             }
                             self.audit.borrow_mut().heard.insert(own, (process, executor::now_us()));
-                            authority = Some((from, origin.group, origin.term));
+                            leader = Some((from, origin.group, origin.term));
                             self.audit.borrow_mut().keys.offer(process, &lease.closed_to_imports());
                             lease.grant(now, &grant)
                         }
@@ -390,11 +390,11 @@ impl World {
             if lease.table().epoch != epoch {
                 epoch = lease.table().epoch;
                 audit.adopted(lease.table());
-                if authority.is_some_and(|(_, group, _)| group != 0) {
+                if leader.is_some_and(|(_, group, _)| group != 0) {
                     audit.belongs_to(lease.table().cluster);
                 }
             }
-            audit.check_owners();
+            audit.check_primaries();
             if is_answering {
                 audit.use_keys(process);
                 drop(audit);

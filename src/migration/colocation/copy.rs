@@ -1,4 +1,4 @@
-//! Copies the keys whose slots other rules would change to their next owners. These take them as in a move of this node's
+//! Copies the keys whose slots other rules would change to their next primaries. These take them as in a move of this node's
 //! slots that never completes: they hide them, and would remove them.
 
 use crate::cluster::migration::colocation::{HALT_MS, Vote};
@@ -27,19 +27,19 @@ pub(crate) async fn copy(
     table: &Table,
 ) -> Result<Vote> {
     let own = node.server.member().context("it is no member")?.id;
-    let (mut slots, mut by_owner) = (SlotSet::default(), BTreeMap::<u16, Names>::new());
+    let (mut slots, mut by_primary) = (SlotSet::default(), BTreeMap::<u16, Names>::new());
     for (name, databases) in names {
         let [from, to] = [&change.old, &change.new].map(|rules| rules.slot_of(&name));
-        let next = table.slots.get(to).owner.context("a slot has no primary")?;
-        if table.owner(from).is_some_and(|it| it.id == own)
-            && table.slots.get(from).owner != Some(next)
+        let next = table.slots.get(to).primary.context("a slot has no primary")?;
+        if table.primary(from).is_some_and(|it| it.id == own)
+            && table.slots.get(from).primary != Some(next)
         {
             slots.insert(from..from + 1);
-            by_owner.entry(next).or_default().push((name, databases));
+            by_primary.entry(next).or_default().push((name, databases));
         }
     }
     let mut sending = JoinSet::new();
-    for (number, names) in by_owner {
+    for (number, names) in by_primary {
         let to = table.members.get(&number).context("a slot has no primary")?.clone();
         let (node, slots) = (node.clone(), slots.clone());
         sending.spawn(async move {

@@ -165,7 +165,7 @@ impl Job {
     fn freeze(&self) -> Option<()> {
         for Search { node, .. } in &self.searches {
             self.wait_until(|| node.ledger.abort_unprepared())?;
-            // The next owner may change a key before this node knows the decision.
+            // The next primary may change a key before this node knows the decision.
             node.server.tracking.note_flush();
         }
         Some(())

@@ -1,6 +1,6 @@
-//! Copies the keys of slots that this node will lose to their next owners, before a table takes the slots.
+//! Copies the keys of slots that this node will lose to their next primaries, before a table takes the slots.
 //!
-//! Each next owner gets a [`Transfer`], which runs on a thread separate from the workers. Failed transfers are retried.
+//! Each next primary gets a [`Transfer`], which runs on a thread separate from the workers. Failed transfers are retried.
 //! Meanwhile the node keeps the slots and serves them, so no key is lost. Slots move without their keys only if an
 //! operator requests it, or if the time of a leaving node is over.
 //!
@@ -515,7 +515,7 @@ impl Copier {
             }
             slots.extend(moves(&done.without(&pinned), to));
         }
-        // The authority takes slots without their keys from an owner whose steps stand still. But it is for this node to
+        // The leader takes slots without their keys from a primary whose steps stand still. But it is for this node to
         // give them up, which knows what it waits for.
         self.reports += 1;
         let (steps, percent) = (self.reports, self.percent());
@@ -547,7 +547,7 @@ impl Copier {
             .min()
     }
 
-    /// Gives up next owners that the newest table has removed. A handover would wait for them until its timeouts, and
+    /// Gives up next primaries that the newest table has removed. A handover would wait for them until its timeouts, and
     /// so would all other slots that move to or from this node.
     pub(crate) fn give_up_lost(&mut self, table: &Table) {
         self.transfers.retain(|running| table.number(running.to).is_some());
@@ -556,7 +556,7 @@ impl Copier {
             .for_each(|(&to, destination)| destination.is_lost = table.number(to).is_none());
     }
 
-    /// Directs taken slots to the next owners that the table names. The plan may have changed since the last grant.
+    /// Directs taken slots to the next primaries that the table names. The plan may have changed since the last grant.
     pub(crate) fn follow_table(&mut self, taken: &Taken, table: &Table) {
         self.kept = table.gives_back().then(SlotSet::default);
         for (run, slot) in taken.iter().flat_map(|(run, _)| table.slots.within(run.clone())) {
@@ -586,7 +586,7 @@ impl Copier {
     }
 
     /// Returns whether the moves only even out the shares of a node that has room for its keys. They are then not worth an
-    /// eviction at the next owner. `own` returns the slots of this node.
+    /// eviction at the next primary. `own` returns the slots of this node.
     pub(crate) fn are_moves_optional(
         &mut self,
         now_ms: u64,
@@ -605,7 +605,7 @@ impl Copier {
                 .is_empty()
     }
 
-    /// Returns whether any slot has a next owner.
+    /// Returns whether any slot has a next primary.
     pub(crate) fn has_moves(&self) -> bool {
         self.destinations.values().any(|destination| !destination.slots.is_empty())
     }
@@ -614,7 +614,7 @@ impl Copier {
         self.hand_over_by_ms.is_some()
     }
 
-    /// Hands slots over to their next owners. No request for the slots may be in flight. Must be called again while it
+    /// Hands slots over to their next primaries. No request for the slots may be in flight. Must be called again while it
     /// returns true.
     pub(crate) fn hand_over(&mut self, taken: &Taken, now_ms: u64) -> bool {
         let mut slots = SlotSet::default();
@@ -716,7 +716,7 @@ impl Copier {
             .map(|(&to, destination)| (to, destination.addr.clone(), destination.slots.and(rest)));
         let late: Vec<_> = late.filter(|(_, _, slots)| !slots.is_empty()).collect();
         for (to, addr, slots) in late {
-            // The next owner accepts keys of a slot from one connection only.
+            // The next primary accepts keys of a slot from one connection only.
             self.transfers.retain(|running| running.slots.and(&slots).is_empty());
             let gone = among(taken, &slots);
             self.start(to, addr, slots, Some(gone));

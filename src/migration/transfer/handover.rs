@@ -15,14 +15,14 @@ use tokio::time::sleep;
 const FLUSHES_MAX: usize = 10;
 /// Pause before another attempt.
 const AGAIN: Duration = Duration::from_millis(20);
-/// Timeout for a new connection to the next owner, and how long failed attempts are repeated: the network may be back in
-/// a moment. If the next owner has died, clients must not wait long for their slots.
+/// Timeout for a new connection to the next primary, and how long failed attempts are repeated: the network may be back in
+/// a moment. If the next primary has died, clients must not wait long for their slots.
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
 /// How long further attempts are begun.
 const ATTEMPTS_FOR: Duration = Duration::from_secs(60);
 
 impl Transfer {
-    /// Sends the last changes of slots that a table has taken, and reports the slots as complete to the next owner.
+    /// Sends the last changes of slots that a table has taken, and reports the slots as complete to the next primary.
     pub(super) async fn hand_over(
         &mut self,
         taken: &Taken,
@@ -51,7 +51,7 @@ impl Transfer {
                 }
                 emptied |= flushed;
             }
-            // The next owner refuses further copies of complete slots.
+            // The next primary refuses further copies of complete slots.
             self.slots = self.slots.without(&slots);
             journal.keep(&self.slots);
         }
@@ -85,11 +85,11 @@ impl Transfer {
     }
 
     /// Copies slots that a table has taken again from the beginning, after handing them over has failed with `error`:
-    /// the connection may have been lost, or the next owner may execute a long script. Nobody serves the slots
+    /// the connection may have been lost, or the next primary may execute a long script. Nobody serves the slots
     /// meanwhile. The copier drops the transfer if it takes too long.
     ///
     /// # Errors
-    /// The next owner cannot be reached, so the keys are lost. Or there were other slots, which another transfer must
+    /// The next primary cannot be reached, so the keys are lost. Or there were other slots, which another transfer must
     /// copy.
     pub(super) async fn hand_over_again(&mut self, taken: &Taken, mut error: Error) -> Result<()> {
         let all = std::mem::take(&mut self.slots);
@@ -112,7 +112,7 @@ impl Transfer {
         if self.slots.is_empty() { Ok(()) } else { Err(error) }
     }
 
-    /// Connects to the next owner again.
+    /// Connects to the next primary again.
     async fn reconnect(&self) -> Result<Target> {
         let start = Instant::now();
         loop {

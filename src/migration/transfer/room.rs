@@ -1,4 +1,4 @@
-//! Whether the keys of slots that move fit into the memory of their next owner.
+//! Whether the keys of slots that move fit into the memory of their next primary.
 
 use crate::cluster::{SlotSet, slot_of};
 use crate::store::{DATABASES_MAX, Glimpse, LazyValue, ScanCursor, Store, VALUE_BYTES, Visitor};
@@ -12,7 +12,7 @@ const STRING_OVERHEAD: usize = 64;
 /// keys that would fit.
 const OPTIMISM: f64 = 1.25;
 
-/// Keys for which the next owner had no memory. There may be millions, so it contains a hash of each name, with the slot
+/// Keys for which the next primary had no memory. There may be millions, so it contains a hash of each name, with the slot
 /// in the highest bits, followed by the database.
 #[derive(Default)]
 pub(crate) struct Refused(HashSet<u64>);
@@ -49,7 +49,7 @@ impl Refused {
     }
 }
 
-/// The memory of a next owner, in bytes.
+/// The memory of a next primary, in bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Room {
     pub(super) free: u64,
@@ -156,7 +156,7 @@ impl Visitor for Sizes {
     }
 }
 
-/// Returns how much memory the keys of some slots take at their next owner, in bytes.
+/// Returns how much memory the keys of some slots take at their next primary, in bytes.
 pub(super) async fn bytes_of(store: &Store, slots: &SlotSet, room: Room) -> u64 {
     let now_ms = || crate::stats::now_us() / 1000;
     let counts = store.lock_none(0, now_ms()).databases();

@@ -1,4 +1,4 @@
-//! The connection on which a node copies keys to the next owner of their slots.
+//! The connection on which a node copies keys to the next primary of their slots.
 
 use super::room::{Refused, Room, bytes_of, is_far_over_ceiling};
 use crate::cluster::{Epoch, NodeId, SlotSet};
@@ -30,7 +30,7 @@ const BATCH_BYTES: usize = 256 << 10;
 const BATCH_KEYS: usize = 500;
 /// Maximum size of the buffer for batches, in bytes, after one was sent: it may have contained a large value.
 const BATCH_KEPT: usize = 4 * BATCH_BYTES;
-/// Records are collected until they have this many bytes. A worker of the next owner applies them in about 0.1 ms.
+/// Records are collected until they have this many bytes. A worker of the next primary applies them in about 0.1 ms.
 const RECORDS_BYTES: usize = 8 << 10;
 /// Maximum number of batches in flight.
 const BATCHES_IN_FLIGHT: usize = 4;
@@ -38,7 +38,7 @@ const BATCHES_IN_FLIGHT: usize = 4;
 pub(crate) const REPLY_MAX: Duration = Duration::from_secs(5);
 /// ... plus a second for this many bytes.
 const BYTES_A_SECOND: u64 = 10 << 20;
-/// Interval between queries whether the next owner is ready. It grows, since that node may be overloaded.
+/// Interval between queries whether the next primary is ready. It grows, since that node may be overloaded.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// Maximum time until it is. It may have to remove millions of older keys first.
 const READY_MAX: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ enum Sent {
     Other,
 }
 
-/// The connection to the next owner.
+/// The connection to the next primary.
 pub(crate) struct Target {
     socket: Socket,
     /// Unsent requests.
@@ -88,13 +88,13 @@ pub(crate) struct Target {
     epoch: Epoch,
     /// The selected database.
     db: u8,
-    /// The maximum size of a value. The next owner does not apply its own limit to copies.
+    /// The maximum size of a value. The next primary does not apply its own limit to copies.
     value_max: u64,
-    /// Slots stay if the next owner evicts no keys and has no memory for some. Otherwise, such keys are lost.
+    /// Slots stay if the next primary evicts no keys and has no memory for some. Otherwise, such keys are lost.
     must_fit: Arc<AtomicBool>,
-    /// The next owner has a memory limit and evicts no keys, or some keys are exempt.
+    /// The next primary has a memory limit and evicts no keys, or some keys are exempt.
     keeps_keys: bool,
-    /// The next owner is told to evict none, whatever its policy, and no slot moves without all its keys.
+    /// The next primary is told to evict none, whatever its policy, and no slot moves without all its keys.
     pub(super) forbids_eviction: bool,
     /// Keys for which it had no memory.
     refused: Refused,
@@ -116,14 +116,14 @@ impl Target {
         Ok(Target::new(timeout(time, connect_member(member)).await??, server, steps, must_fit))
     }
 
-    /// Waits until the next owner accepts a node's copies of slots. Returns false if its release cannot receive any.
+    /// Waits until the next primary accepts a node's copies of slots. Returns false if its release cannot receive any.
     pub(crate) async fn begin(&mut self, server: &Server, slots: &SlotSet) -> Result<bool> {
         let name =
             format!("larder-copier-{}", server.member().context("this server is no member")?.id);
         let words = with_slots(&["LARDER", "IMPORT"], slots);
         let start = Instant::now();
         loop {
-            // By this name, the next owner recognizes older connections of this node, and takes their slots away.
+            // By this name, the next primary recognizes older connections of this node, and takes their slots away.
             self.ask(&["CLIENT", "SETNAME", &name], REPLY_MAX).await?;
             let reply = self.ask(&words, REPLY_MAX).await?;
             let must_wait = ["-TRYAGAIN", "-BUSY"].iter().any(|code| reply.starts_with(code));
@@ -173,7 +173,7 @@ impl Target {
         self.unsent.push(sent);
     }
 
-    /// Measures how the clocks differ, and finds out whether the next owner reads the journal. Tells it if the store has
+    /// Measures how the clocks differ, and finds out whether the next primary reads the journal. Tells it if the store has
     /// compressed values.
     pub(crate) async fn negotiate(&mut self, store: &Store) -> Result<()> {
         self.settle().await?;
@@ -289,7 +289,7 @@ impl Target {
         Ok(())
     }
 
-    /// Records the keys for which the next owner has no memory.
+    /// Records the keys for which the next primary has no memory.
     fn record_refused(&mut self, sent: &Sent, reply: &[u8]) -> Result<()> {
         match sent {
             Sent::Key(key) if ErrorCode::of_reply(&reply) == Some(ErrorCode::Oom) => {
@@ -317,7 +317,7 @@ impl Target {
     }
 
     /// Fails if the keys of some slots must fit, but do not. Without this check, the copies would fill the memory of
-    /// the next owner, and it would refuse writes of its clients until they are removed.
+    /// the next primary, and it would refuse writes of its clients until they are removed.
     pub(crate) async fn check_room(&mut self, store: &Store, slots: &SlotSet) -> Result<()> {
         let info = self.ask(&["INFO", "memory"], REPLY_MAX).await?;
         if info.starts_with('-') && self.must_fit.load(Relaxed) {
@@ -338,8 +338,8 @@ impl Target {
         Ok(())
     }
 
-    /// Fails if copies of exempt keys have taken the next owner far beyond their ceiling. Several nodes may have counted on
-    /// the same room. With all its memory taken by such keys, the next owner would refuse the last changes, and lose keys.
+    /// Fails if copies of exempt keys have taken the next primary far beyond their ceiling. Several nodes may have counted on
+    /// the same room. With all its memory taken by such keys, the next primary would refuse the last changes, and lose keys.
     pub(crate) async fn check_ceiling(&mut self, store: &Store, slots: &SlotSet) -> Result<()> {
         if store.budget.exempt() == 0 || !self.must_fit.load(Relaxed) {
             return Ok(());
@@ -404,13 +404,13 @@ impl Target {
         Ok(String::from_utf8_lossy(&reply[0]).trim_end().to_owned())
     }
 
-    /// Returns a bit set of the databases whose copies were flushed by the next owner.
+    /// Returns a bit set of the databases whose copies were flushed by the next primary.
     pub(crate) async fn flushed(&mut self) -> Result<DbSet> {
         let reply = self.ask(&["LARDER", "FLUSHED"], REPLY_MAX).await?;
         Ok(reply.strip_prefix(':').and_then(|mask| mask.parse().ok()).map_or(0, i64::cast_unsigned))
     }
 
-    /// Fails unless the next owner knows the table that has admitted it. An earlier process may still answer at its
+    /// Fails unless the next primary knows the table that has admitted it. An earlier process may still answer at its
     /// address, as after a pause of its machine, and would confirm keys that nobody will serve.
     pub(crate) async fn check_admitted(&mut self, admission: Epoch) -> Result<()> {
         let start = Instant::now();
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "current_thread")]
-    async fn a_refused_key_must_fit_unless_the_next_owner_evicts_keys() {
+    async fn a_refused_key_must_fit_unless_the_next_primary_evicts_keys() {
         for (policy, must_fit) in [("noeviction", true), ("allkeys-lru", false)] {
             let (mut target, mut peer, store) = connect().await;
             let info = format!("maxmemory:900\r\nused_memory:0\r\nmaxmemory_policy:{policy}\r\n");

@@ -197,7 +197,7 @@ pub(super) fn apply(
     outcome.into_iter().for_each(|outcome| outcome.keep(node, id));
     node.ledger.applied(id);
     if !cx.ready.is_empty() && !has_lease() {
-        // The slots may have another owner. A retry checks that.
+        // The slots may have another primary. A retry checks that.
         cx.ready.clear();
         server.waiters.call();
     }

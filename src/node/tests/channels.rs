@@ -32,9 +32,9 @@ fn shard_channels_belong_to_the_nodes_of_their_slots() {
         ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
     ]);
 
-    // While a slot has no owner, the channels may soon be on one node.
+    // While a slot has no primary, the channels may soon be on one node.
     let mut shared = table(&[(&one, 0..8000), (&two, 8000..16_384)]);
-    shared.set_owner(12_182..12_183, None);
+    shared.set_primary(12_182..12_183, None);
     one.tell(&shared);
     conn.expect(&[("SSUBSCRIBE bar foo", BETWEEN_FOO)]);
 

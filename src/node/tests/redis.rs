@@ -9,9 +9,9 @@ fn addresses_are_written_as_redis_does() {
     let one = Peer::start(1, 1, &[]);
     one.serve(0..0, u64::MAX);
     let mut table = table(&[(&one, 0..0)]);
-    let owner = Member { id: NodeId([2; 20]), address: "[::1]:70".into(), capacity: 1 };
-    let number = table.admit(owner);
-    table.set_owner(ALL, Some(number));
+    let primary = Member { id: NodeId([2; 20]), address: "[::1]:70".into(), capacity: 1 };
+    let number = table.admit(primary);
+    table.set_primary(ALL, Some(number));
     one.tell(&table);
     one.conn().expect(&[("GET foo", "-MOVED 12182 ::1:70")]);
     let text = one.conn().text("CLUSTER NODES");
@@ -30,10 +30,10 @@ fn the_cluster_as_redis_clusters_clients_see_it() {
     assert!(nodes.contains(" myself,master - 0 0 0 connected\n"), "{nodes}");
     let mut shared = table(&[(&one, 0..8000), (&two, 8001..16_384)]);
     shared.epoch = 9;
-    // These slots have another epoch, but the same owner.
-    shared.set_owner(100..200, Some(0));
-    shared.set_owner(8000..8001, Some(0));
-    shared.set_owner(9000..9001, Some(0));
+    // These slots have another epoch, but the same primary.
+    shared.set_primary(100..200, Some(0));
+    shared.set_primary(8000..8001, Some(0));
+    shared.set_primary(9000..9001, Some(0));
     one.tell(&shared);
     one.serve(0..8001, u64::MAX);
     let info = one.conn().text("CLUSTER INFO");

@@ -81,7 +81,7 @@ pub(super) struct LogFile {
     pieces: Frames,
     /// That note says that all replies wait for the log.
     pub(super) is_strict: bool,
-    /// That of the estate, whose keys it has.
+    /// The generation of the node's file notes. Once that has risen, the log must not be continued.
     generation: u64,
     /// The last round, and when it ended.
     pub(super) round: (u64, Instant),
@@ -128,7 +128,7 @@ impl LogFile {
             marked_bytes: 0,
             pieces: Frames::new(),
             is_strict: false,
-            generation: node.replication.estate.view().generation,
+            generation: node.replication.file_notes.view().generation,
             round: (0, Instant::now()),
             base_bytes: 0,
             rounds_bytes: 0,
@@ -163,7 +163,7 @@ impl LogFile {
         let mut log = LogFile::new(node, draft.file.try_clone()?, writer, fastrand::u64(..));
         let generation = log.generation;
         let check = &|| {
-            ensure!(node.replication.estate.view().generation == generation, Outdated);
+            ensure!(node.replication.file_notes.view().generation == generation, Outdated);
             check()
         };
         let mut is_filling = true;
@@ -232,7 +232,7 @@ impl LogFile {
         caller: Caller,
     ) -> Result<Option<u64>> {
         let (journal, libraries) = (&mut self.journal, &mut self.libraries);
-        // A standby's rounds end where those of its owner do.
+        // A standby's rounds end where those of its primary do.
         let copied = match caller {
             Caller::Log => Ok(node.replication.copied.blocking_lock()),
             Caller::Waiter => node.replication.copied.try_lock(),
@@ -243,7 +243,11 @@ impl LogFile {
         let close = || {
             check_whole(node)?;
             let round = (outflow.rounds.close(), Instant::now());
-            anyhow::Ok((round, changes(&node.server, libraries), node.replication.estate.view()))
+            anyhow::Ok((
+                round,
+                changes(&node.server, libraries),
+                node.replication.file_notes.view(),
+            ))
         };
         let closed = match caller {
             Caller::Log => Ok(journal.cut(close)),

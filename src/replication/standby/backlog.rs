@@ -1,4 +1,4 @@
-//! What an owner has for its standby and is not known to have arrived. It outlasts a stream that fails, so that the next
+//! What a primary has for its standby and is not known to have arrived. It outlasts a stream that fails, so that the next
 //! one need not fill the standby again.
 
 use super::frames::Offset;

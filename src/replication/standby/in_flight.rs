@@ -1,4 +1,4 @@
-//! The rounds that an owner has sent and its standby has not confirmed.
+//! The rounds that a primary has sent and its standby has not confirmed.
 
 use super::frames::Frames;
 use crate::state::durability::replication::Position;
@@ -10,12 +10,12 @@ pub(super) const WRITE_BYTES: usize = 128 << 10;
 /// Between rounds, their buffer shrinks to this many bytes if it has four times as many.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
-/// What the owner records when the standby has applied a round.
+/// What the primary records when the standby has applied a round.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Receipt {
     /// Its number among the rounds for which output waits.
     pub(super) round: u64,
-    /// The number of the store's changes, if the owner has halted.
+    /// The number of the store's changes, if the primary has halted.
     pub(super) changes: Option<u64>,
     /// How far the walk has come.
     pub(super) visited: u64,

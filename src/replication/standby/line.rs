@@ -1,4 +1,4 @@
-//! The connection of an owner to its standby, which fails if the standby makes no progress.
+//! The connection of a primary to its standby, which fails if the standby makes no progress.
 
 use super::in_flight::{InFlight, Receipt, Sent};
 use super::window::Window;
@@ -27,7 +27,7 @@ const TICK: Duration = Duration::from_millis(50);
 /// How long the standby may be silent at least while no output waits for it, and until it is filled.
 const IDLE_STALL: Duration = Duration::from_secs(1);
 const FILL_STALL: Duration = Duration::from_secs(5);
-/// Pause between attempts to begin. The standby may get its table later than the owner.
+/// Pause between attempts to begin. The standby may get its table later than the primary.
 const RETRY: Duration = Duration::from_millis(20);
 
 /// One round in this time shows the leader whether the standby is slow.
@@ -36,7 +36,7 @@ const TIMED_EVERY: Duration = Duration::from_millis(100);
 /// Maximum number of slices in one write.
 const SLICES_MAX: usize = 64;
 
-/// What an owner can send instead of all keys.
+/// What a primary can send instead of all keys.
 #[derive(Clone, Copy)]
 pub(super) struct Offer {
     /// The changes since the end of this stream from the standby.
@@ -49,7 +49,7 @@ pub(super) struct Offer {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Start {
     Empty,
-    /// The keys that it had as the owner.
+    /// The keys that it had as the primary.
     Kept,
     /// Its copy, with this many rounds.
     From(u64),

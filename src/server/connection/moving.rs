@@ -122,7 +122,7 @@ impl<S: Service> Serving<S> {
         Serving { connection: Some(connection), began: false, load }
     }
 
-    /// Hands the connection over to the thread of an export, or of an owner's stream.
+    /// Hands the connection over to the thread of an export, or of a primary's stream.
     #[cold]
     fn leave_for(&mut self, job: Box<dyn Any>) {
         let Some(Connection { worker, stream, session, .. }) = self.connection.take() else {

@@ -1,4 +1,4 @@
-//! The blocking socket of a standby. It shows the owner that a long round makes progress.
+//! The blocking socket of a standby. It shows the primary that a long round makes progress.
 
 use crate::journal::frame;
 use crate::net::StdStream;
@@ -16,17 +16,17 @@ const READ_BYTES: usize = 256 << 10;
 const KEPT_BYTES_MAX: usize = 8 << 20;
 /// Interval between signs of progress.
 const PULSE: Duration = Duration::from_millis(60);
-/// Their maximum number for one frame. A command takes as long here as it took at the owner.
+/// Their maximum number for one frame. A command takes as long here as it took at the primary.
 const PULSES_MAX: u32 = 100;
 
 /// It does that on purpose: it stops, or the cluster has given it another part.
 pub(crate) const CLOSED: &str = "the standby has closed the stream";
 
-/// The owner has heard of another pairing first, or has ended, which the coordinators report.
+/// The primary has heard of another pairing first, or has ended, which the coordinators report.
 #[derive(Debug)]
-pub(super) struct OwnerHasClosed;
+pub(super) struct PrimaryHasClosed;
 
-impl std::fmt::Display for OwnerHasClosed {
+impl std::fmt::Display for PrimaryHasClosed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("the primary has closed the connection")
     }
@@ -62,7 +62,7 @@ impl Pulse {
     }
 }
 
-/// Lets `follow` use a socket, and tells the owner why it has failed.
+/// Lets `follow` use a socket, and tells the primary why it has failed.
 pub(super) fn serve<T>(
     node: &NodeHandle,
     stream: u64,
@@ -89,14 +89,14 @@ pub(super) fn serve<T>(
 
 pub(super) struct Inlet<'a> {
     node: &'a NodeHandle,
-    /// Beats while the buffer is resized, which for a huge value takes longer than the owner waits.
+    /// Beats while the buffer is resized, which for a huge value takes longer than the primary waits.
     pulse: &'a Pulse,
     stream: u64,
     socket: StdStream,
     /// Frames are applied from where they were received.
     buffer: Vec<u8>,
     unread: Range<usize>,
-    /// When the first bytes arrived that the owner has got no sign of.
+    /// When the first bytes arrived that the primary has got no sign of.
     unanswered: Option<Instant>,
 }
 
@@ -153,7 +153,7 @@ impl Inlet<'_> {
             Err(error) if is_pause(&error) => return Ok(()),
             read => read?,
         };
-        ensure!(count > 0, OwnerHasClosed);
+        ensure!(count > 0, PrimaryHasClosed);
         self.unread.end += count;
         node.replication.count_bytes(self.stream, count);
         let now = Instant::now();

@@ -41,7 +41,7 @@ fn note(replication: &Replication, id: u64, outcome: Option<&[u8]>) {
 pub(crate) struct Delegated {
     entries: Mutex<HashMap<u64, Entry>>,
     swept_ms: Mutex<u64>,
-    /// At a standby: the outcomes at its owner.
+    /// At a standby: the outcomes at its primary.
     inherited: Mutex<HashMap<u64, Bytes>>,
 }
 
@@ -87,7 +87,7 @@ impl Delegated {
         self.inherited.lock().clear();
     }
 
-    /// Keeps the owner's outcomes for their coordinators.
+    /// Keeps the primary's outcomes for their coordinators.
     pub(crate) fn take_over(&self) {
         let closed = Client::inner(0);
         closed.kill();

@@ -1,12 +1,12 @@
-//! The stream between an owner and its standby, as the rest of a node sees it. `replication/standby.rs` sends it,
+//! The stream between a primary and its standby, as the rest of a node sees it. `replication/standby.rs` sends it,
 //! `server/standby.rs` receives it, and `server/connection/holding.rs` makes output wait for it.
 
-mod estate;
+mod file_notes;
 mod notes;
 mod outflow;
 mod status;
 
-pub(crate) use estate::{Estate, Frames, Subject, View, next_position};
+pub(crate) use file_notes::{FileNotes, Frames, Subject, View, next_position};
 pub(crate) use notes::{Kind, Noted, Notes};
 pub(crate) use outflow::{Outflow, SendHere, Verdict};
 pub(crate) use status::{Phase, Status};
@@ -49,9 +49,9 @@ pub(crate) struct Position {
 pub(crate) struct Copied {
     /// The stream of which it has a complete state.
     pub(crate) complete: Option<u64>,
-    /// Set while it has a state that the owner had between two requests.
+    /// Set while it has a state that the primary had between two requests.
     pub(crate) position: Option<Position>,
-    /// How far its clock is behind the owner's.
+    /// How far its clock is behind the primary's.
     pub(crate) clock_lag: Duration,
 }
 
@@ -64,7 +64,7 @@ struct State {
     outflow: Option<Arc<Outflow>>,
     /// The rounds that output waits for, by [`Keeper`].
     awaited: [Option<Arc<Outflow>>; 2],
-    /// The node has a directory, so its own notes go to the estate.
+    /// The node has a directory, so its own notes go to the file notes.
     has_files: bool,
     /// The store has the keys of another node, with a stream or between two.
     has_copy: bool,
@@ -101,11 +101,11 @@ pub(crate) struct Replication {
     has_tenures: AtomicBool,
     is_protected: AtomicBool,
     is_standby: AtomicBool,
-    /// At an owner that has halted for a switchover: its stream, and the number of changes of the store that this has
+    /// At a primary that has halted for a switchover: its stream, and the number of changes of the store that this has
     /// delivered. While that number stands, both nodes have the same keys.
     pub(crate) delivered: Mutex<Option<(u64, u64)>>,
     pub(crate) copied: Arc<tokio::sync::Mutex<Copied>>,
-    pub(crate) estate: Estate,
+    pub(crate) file_notes: FileNotes,
 }
 
 impl Replication {
@@ -120,7 +120,7 @@ impl Replication {
             is_standby: false.into(),
             delivered: Mutex::default(),
             copied: Arc::default(),
-            estate: Estate::new(mark_log),
+            file_notes: FileNotes::new(mark_log),
         }
     }
 
@@ -189,7 +189,7 @@ impl Replication {
     }
 }
 
-/// The owner's side.
+/// The primary's side.
 impl Replication {
     /// Returns whether notes go anywhere.
     #[inline]
@@ -243,7 +243,7 @@ impl Replication {
         drop(state);
         outflow.inspect(|outflow| outflow.note(kind as u8, bytes));
         if has_files {
-            self.estate.note(kind, bytes);
+            self.file_notes.note(kind, bytes);
         }
         if kind == Kind::Tickets {
             // Without this note, a successor would drop the keys of slots that have arrived.
@@ -352,7 +352,7 @@ impl Replication {
         })
     }
 
-    /// Returns what is added to the owner's times.
+    /// Returns what is added to the primary's times.
     pub(crate) fn shift_ms(&self) -> i64 {
         self.state.lock().shift_ms
     }
@@ -385,7 +385,7 @@ impl Replication {
     pub(crate) fn release_copy(&self) {
         self.change(|state| (state.has_copy, state.is_spoilt) = (false, true));
         let budget = &self.store.budget;
-        // The former owner may have been handing over the keys beyond a lowered limit.
+        // The former primary may have been handing over the keys beyond a lowered limit.
         if (1..budget.used() as u64 / 5 * 4).contains(&budget.limit()) {
             budget.hold_surplus(budget.held_limit().max(budget.used() as u64));
         }
@@ -411,7 +411,7 @@ impl Replication {
                 };
             }
             if !copied.clock_lag.is_zero() {
-                // What a client has seen expire at the owner must not come back.
+                // What a client has seen expire at the primary must not come back.
                 tokio::time::sleep(copied.clock_lag).await;
             }
             Remains::Complete
@@ -422,9 +422,9 @@ impl Replication {
 /// What a stream has left in the store of its standby.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Remains {
-    /// All that it has acknowledged since the owner's output began to wait for it.
+    /// All that it has acknowledged since the primary's output began to wait for it.
     Complete,
-    /// An earlier state of the owner, which a backlog can continue.
+    /// An earlier state of the primary, which a backlog can continue.
     Behind,
     Fragments,
 }

@@ -148,11 +148,11 @@ struct State {
     is_frozen: bool,
     /// The branches that have just ended, to be freed outside the lock.
     ended: Vec<(u64, Branch)>,
-    /// The runs that it answers for: its own, then those of the owners that it has taken over from.
+    /// The runs that it answers for: its own, then those of the primaries that it has taken over from.
     runs: Vec<u64>,
     /// Set once it has a standby.
     notes: Option<Notes>,
-    /// At a standby: the branches and runs of its owner.
+    /// At a standby: the branches and runs of its primary.
     inherited: HashMap<u64, Branch>,
     inherited_runs: Vec<u64>,
 }

@@ -50,13 +50,13 @@ pub(crate) fn failover(options: &Options, node: &str) -> Result<ExitCode> {
     }))
 }
 
-/// The first table in which the standby was seen as an owner.
+/// The first table in which the standby was seen as a primary.
 struct Promotion {
     epoch: u64,
     address: String,
 }
 
-/// Waits until a standby serves as an owner. Returns its address.
+/// Waits until a standby serves as a primary. Returns its address.
 fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
     let (asked, mut is_told, mut promoted) = (Instant::now(), false, None);
     loop {
@@ -79,7 +79,7 @@ fn watch(connection: &mut Connection, id: NodeId) -> Result<String> {
         } else if let Some(promotion) =
             promoted.take_if(|_| pairs.clone().any(|pair| pair.standby_id == id.to_string()))
         {
-            // Servers keep one owner on each machine, and may switch back between two looks.
+            // Servers keep one primary on each machine, and may switch back between two looks.
             return Ok(promotion.address);
         } else if !pairs.any(|pair| pair.standby_id == id.to_string() && pair.state != "filling") {
             bail!(

@@ -28,7 +28,7 @@ const DELIVERED: Duration = Duration::from_secs(3);
 /// A node that finds no room for this long is waiting with exempt keys. Any other would have given its keys up.
 const NO_ROOM_MAX: Duration = Duration::from_secs(15);
 
-/// Maximum time for the authority to give up a node that is down.
+/// Maximum time for the leader to give up a node that is down.
 const ABANDONED: Duration = Duration::from_secs(15);
 
 /// The outcome of a departure.
@@ -95,9 +95,9 @@ fn leave_node(options: &Options, node: &str, wait: bool, force: bool) -> Result<
     let node = &*announced(&before, node)?;
     let waits =
         warnings.iter().any(|it| it.kind == Warning::SLOTS_WAIT) || find(&before, node).is_none();
-    if let Some(owner) = awaited(&before, standbys.as_ref(), node).filter(|_| force && waits) {
+    if let Some(primary) = awaited(&before, standbys.as_ref(), node).filter(|_| force && waits) {
         ask(&mut connection, &["LARDER", "LEAVE", node, "FORCE"])?;
-        return watch_abandoned(&mut connection, &owner, wait);
+        return watch_abandoned(&mut connection, &primary, wait);
     }
     let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
     // A node knows standbys only from its table.
@@ -155,35 +155,36 @@ fn leave_node(options: &Options, node: &str, wait: bool, force: bool) -> Result<
     Ok(is_whole)
 }
 
-/// An owner that is down.
+/// A primary that is down.
 struct Awaited {
     id: NodeId,
     slots: u16,
     standby_id: Option<String>,
     /// It is the standby that was named.
     is_for_standby: bool,
-    /// All owners before.
-    owners: Vec<NodeId>,
+    /// All primaries before.
+    primaries: Vec<NodeId>,
 }
 
-/// Returns the owner that is down, if it or its standby has this name.
+/// Returns the primary that is down, if it or its standby has this name.
 fn awaited(overview: &Overview, standbys: Option<&Standbys>, name: &str) -> Option<Awaited> {
-    let mut down = overview.nodes.iter().filter(|(owner, _)| overview.down.contains(&owner.id));
-    down.find_map(|(owner, slots)| {
-        let pair = standbys.iter().flat_map(|all| &all.pairs).find(|it| it.owner == owner.address);
+    let mut down = overview.nodes.iter().filter(|(primary, _)| overview.down.contains(&primary.id));
+    down.find_map(|(primary, slots)| {
+        let pair =
+            standbys.iter().flat_map(|all| &all.pairs).find(|it| it.primary == primary.address);
         let is_for_standby = pair.is_some_and(|it| it.standby == name);
-        (is_for_standby || owner.id.is_meant(&owner.address, name)).then(|| Awaited {
+        (is_for_standby || primary.id.is_meant(&primary.address, name)).then(|| Awaited {
             is_for_standby,
-            id: owner.id,
+            id: primary.id,
             slots: *slots,
             standby_id: pair.filter(|it| it.state != "filling").map(|it| it.standby_id.clone()),
-            owners: overview.nodes.iter().map(|(owner, _)| owner.id).collect(),
+            primaries: overview.nodes.iter().map(|(primary, _)| primary.id).collect(),
         })
     })
 }
 
-/// Waits until the slots of an owner that is down no longer wait for it. Returns whether no key is lost.
-fn watch_abandoned(connection: &mut Connection, owner: &Awaited, wait: bool) -> Result<bool> {
+/// Waits until the slots of a primary that is down no longer wait for it. Returns whether no key is lost.
+fn watch_abandoned(connection: &mut Connection, primary: &Awaited, wait: bool) -> Result<bool> {
     print_line("The node is down: the cluster stops waiting for it.");
     if !wait {
         return Ok(true);
@@ -191,7 +192,7 @@ fn watch_abandoned(connection: &mut Connection, owner: &Awaited, wait: bool) -> 
     let asked = Instant::now();
     let nodes = loop {
         let overview = description(connection)?;
-        if !overview.down.contains(&owner.id) {
+        if !overview.down.contains(&primary.id) {
             break overview.nodes;
         }
         if asked.elapsed() >= ABANDONED {
@@ -199,8 +200,8 @@ fn watch_abandoned(connection: &mut Connection, owner: &Awaited, wait: bool) -> 
         }
         std::thread::sleep(CHECK_INTERVAL);
     };
-    if nodes.iter().any(|(node, _)| node.id == owner.id) {
-        if owner.is_for_standby {
+    if nodes.iter().any(|(node, _)| node.id == primary.id) {
+        if primary.is_for_standby {
             print_line("Its primary goes on with its own copy, which may lack the last writes.");
             return Ok(false);
         }
@@ -208,12 +209,12 @@ fn watch_abandoned(connection: &mut Connection, owner: &Awaited, wait: bool) -> 
             "the node is running again, and keeps its slots; repeat the command to make it leave"
         );
     }
-    let has_heir = nodes.iter().any(|(node, _)| Some(node.id.to_string()) == owner.standby_id);
+    let has_heir = nodes.iter().any(|(node, _)| Some(node.id.to_string()) == primary.standby_id);
     let new = nodes
         .iter()
-        .find(|(node, slots)| !owner.owners.contains(&node.id) && *slots == owner.slots);
+        .find(|(node, slots)| !primary.primaries.contains(&node.id) && *slots == primary.slots);
     let copy = new.map(|(node, _)| &node.address);
-    print_line(&match owner.slots {
+    print_line(&match primary.slots {
         _ if has_heir => "Done: its standby has taken over.".to_owned(),
         0 => "Done: the node has left the cluster.".to_owned(),
         slots => match copy {
@@ -223,7 +224,7 @@ fn watch_abandoned(connection: &mut Connection, owner: &Awaited, wait: bool) -> 
             None => format!("The keys of its {} slots are lost.", human::thousands(slots.into())),
         },
     });
-    Ok(has_heir || owner.slots == 0)
+    Ok(has_heir || primary.slots == 0)
 }
 
 /// Waits until the node has left. If it is the queried server itself (`is_asked`), it then closes the connection.
@@ -252,7 +253,7 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
         }
         let node = overview.nodes.iter().find(|(node, _)| node.id.to_string() == id);
         let mut pairs = standbys.iter().flat_map(|all| &all.pairs);
-        let pair = node.and_then(|(node, _)| pairs.find(|pair| pair.owner == node.address));
+        let pair = node.and_then(|(node, _)| pairs.find(|pair| pair.primary == node.address));
         heir = pair.map(|pair| pair.standby_id.clone()).or(heir);
         departure.lost_keys = departure.lost_keys.max(lost_by(lost_keys, id).unwrap_or(0));
         let slots = node.map_or(0, |(_, slots)| *slots);
@@ -289,8 +290,8 @@ fn watch(connection: &mut Connection, id: &str, is_asked: bool, force: bool) -> 
             departure.left = 0;
         }
         if is_gone {
-            // Its slots go to other nodes when its lease has expired. If it was the last node, they remain without an
-            // owner.
+            // Its slots go to other nodes when its lease has expired. If it was the last node, they remain without a
+            // primary.
             departure.left = departure.left.max(slots);
         }
         // When the leader fails, all nodes look down for a moment.

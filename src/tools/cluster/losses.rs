@@ -7,7 +7,7 @@ use crate::report::NodeReport;
 /// What nodes have lost since an earlier report.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Losses {
-    /// Keys of slots that moved, for which the next owners had no memory.
+    /// Keys of slots that moved, for which the next primaries had no memory.
     pub(crate) keys: u64,
     /// Keys that were evicted. Clients that write may also have caused this.
     evicted: u64,

@@ -41,10 +41,10 @@ pub(crate) fn lines(machines: &[Machine], width: usize) -> Vec<Line> {
             format!("{} ({})", it.address, it.zone)
         };
         let [address, state, release] = [&name, &it.state, &it.release].map(|it| harmless(it));
-        let [coordinators, owners, standbys, slots] =
-            [it.coordinators, it.owners, it.standbys, it.slots].map(|it| thousands(it.into()));
+        let [coordinators, primaries, standbys, slots] =
+            [it.coordinators, it.primaries, it.standbys, it.slots].map(|it| thousands(it.into()));
         let style = if it.state == "up" { Style::Plain } else { Style::Bad };
-        table.add(style, [address, state, release, coordinators, owners, standbys, slots]);
+        table.add(style, [address, state, release, coordinators, primaries, standbys, slots]);
     }
     table.lines(width)
 }
@@ -88,8 +88,8 @@ pub(crate) fn leave(
         None => options.clone(),
     };
     let is_down = machine.state == "down";
-    // Of a server that is down, only owners have to be given up.
-    let count = if is_down { machine.owners.into() } else { machine.nodes.len() };
+    // Of a server that is down, only primaries have to be given up.
+    let count = if is_down { machine.primaries.into() } else { machine.nodes.len() };
     let mut is_whole = true;
     for node in machine.nodes.iter().take(count) {
         print_line(&format!("The node at {}:", harmless(node)));
@@ -136,36 +136,37 @@ fn remove_voter(options: &Options, machine: &Machine) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether the slot table has more owners than these machines should hold: one for each server that is left.
+/// Returns whether the slot table has more primaries than these machines should hold: one for each server that is left.
 ///
-/// The number of owners comes from the table, since the status may lack a server for a moment, as during an election.
-/// If that server's owners were not counted, the leave would end early, and some slots would never get a standby.
-fn has_surplus(owners: usize, machines: &[Machine]) -> bool {
+/// The number of primaries comes from the table, since the status may lack a server for a moment, as during an election.
+/// If that server's primaries were not counted, the leave would end early, and some slots would never get a standby.
+fn has_surplus(primaries: usize, machines: &[Machine]) -> bool {
     let due = |machine: &Machine| match machine.is_server {
-        true => usize::from(machine.state != "down" || machine.owners > 0),
-        false => machine.owners.into(),
+        true => usize::from(machine.state != "down" || machine.primaries > 0),
+        false => machine.primaries.into(),
     };
-    owners > machines.iter().map(due).sum()
+    primaries > machines.iter().map(due).sum()
 }
 
-/// Returns advice if a server is down that holds a surplus owner, since only an owner that is up can become a standby.
+/// Returns advice if a server is down that holds a surplus primary, since only a primary that is up can become a standby.
 fn server_to_start(machines: &[Machine]) -> Option<String> {
-    let server = machines.iter().find(|it| it.is_server && it.state == "down" && it.owners > 1)?;
+    let server =
+        machines.iter().find(|it| it.is_server && it.state == "down" && it.primaries > 1)?;
     Some(format!(
         "the server at {} has two primaries, and is down. Start that server or remove it, and then repeat this command",
         harmless(&server.address)
     ))
 }
 
-/// Has the cluster forget a server that is down, and waits until it has one owner less, if it has one too many. Returns
-/// whether all keys are kept. `force` accepts that the remaining owners evict keys.
+/// Has the cluster forget a server that is down, and waits until it has one primary less, if it has one too many. Returns
+/// whether all keys are kept. `force` accepts that the remaining primaries evict keys.
 fn shrink(options: &Options, machine: &Machine, force: bool) -> Result<bool> {
     let (mut connection, mut progress) =
         (Connection::open(options)?, Progress::new("of a primary's keys copied"));
     let nodes = node_reports(&mut connection);
     let (mut best, mut since) = (None, Instant::now());
-    // An owner that goes before the leader has accepted the request goes for another reason, and does not count.
-    let mut owners_when_accepted = None;
+    // A primary that goes before the leader has accepted the request goes for another reason, and does not count.
+    let mut primaries_when_accepted = None;
     loop {
         let overview = description(&mut connection)?;
         let is_surplus = has_surplus(overview.nodes.len(), &overview.machines);
@@ -173,7 +174,8 @@ fn shrink(options: &Options, machine: &Machine, force: bool) -> Result<bool> {
         let is_draining = planned > 0 || overview.nodes.iter().any(|(_, slots)| *slots == 0);
         let listed = overview.machines.iter().find(|it| it.address == machine.address);
         let is_shown = listed.is_some_and(|it| !it.nodes.is_empty());
-        let has_shrunk = owners_when_accepted.is_some_and(|owners| overview.nodes.len() < owners);
+        let has_shrunk =
+            primaries_when_accepted.is_some_and(|primaries| overview.nodes.len() < primaries);
         if !is_shown && (has_shrunk || !is_surplus && !is_draining) {
             let losses = Losses::since(&nodes, &node_reports(&mut connection));
             losses.print();
@@ -186,10 +188,10 @@ fn shrink(options: &Options, machine: &Machine, force: bool) -> Result<bool> {
                 reply = ask(&mut connection, &["LARDER", "LEAVE", &machine.address, "FORCE"]);
             }
             match reply {
-                Ok(_) => _ = owners_when_accepted.get_or_insert(overview.nodes.len()),
+                Ok(_) => _ = primaries_when_accepted.get_or_insert(overview.nodes.len()),
                 // The machine may just have been forgotten, or a leader is being elected.
                 Err(error)
-                    if owners_when_accepted.is_some()
+                    if primaries_when_accepted.is_some()
                         || error
                             .downcast_ref()
                             .is_some_and(|it: &Refusal| it.code == ErrorCode::TryAgain)
@@ -218,13 +220,13 @@ fn shrink(options: &Options, machine: &Machine, force: bool) -> Result<bool> {
 mod tests {
     use super::*;
 
-    fn server(state: &str, owners: u16) -> Machine {
-        Machine { is_server: true, state: state.to_owned(), owners, ..Machine::default() }
+    fn server(state: &str, primaries: u16) -> Machine {
+        Machine { is_server: true, state: state.to_owned(), primaries, ..Machine::default() }
     }
 
     #[test]
-    fn a_surplus_owner_is_seen_in_any_status() {
-        let (up, gone) = (|owners| server("up", owners), || server("down", 0));
+    fn a_surplus_primary_is_seen_in_any_status() {
+        let (up, gone) = (|primaries| server("up", primaries), || server("down", 0));
         for machines in [
             vec![up(2), up(1), up(1), gone()],
             vec![up(2), up(2), up(0), gone()],
@@ -244,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_down_with_the_surplus_owner_is_named() {
+    fn a_server_that_is_down_with_the_surplus_primary_is_named() {
         let down = Machine { address: "e:1".to_owned(), ..server("down", 2) };
         let machines = [server("up", 2), server("down", 1), down];
         assert!(server_to_start(&machines).unwrap().starts_with("the server at e:1 "));

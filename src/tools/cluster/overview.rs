@@ -43,7 +43,7 @@ impl std::fmt::Display for Refusal {
     }
 }
 
-/// Explains why a server has no status from the authority. `what` is what it does not know therefore.
+/// Explains why a server has no status from the leader. `what` is what it does not know therefore.
 pub(crate) fn no_status(overview: &Overview, what: &str) -> String {
     let problem = paint::harmless(&overview.service.problem);
     match overview.is_coordinator {

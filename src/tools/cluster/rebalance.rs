@@ -1,6 +1,6 @@
 //! `larder cluster rebalance`: shows which slots will move, and waits until each node has its share.
 //!
-//! The authority moves slots automatically. An operator only needs this command if moves fail because keys cannot be
+//! The leader moves slots automatically. An operator only needs this command if moves fail because keys cannot be
 //! copied: it makes the nodes retry at once.
 
 use super::losses::Losses;
@@ -88,7 +88,7 @@ fn move_slots(
     Ok(slots == 0 && losses.keys == 0)
 }
 
-/// Waits until another server can be stopped: no standby is being filled, or is still to get an owner that lacks one.
+/// Waits until another server can be stopped: no standby is being filled, or is still to get a primary that lacks one.
 fn wait_for_standbys(connection: &mut Connection) -> Result<()> {
     let (began, mut printed) = (Instant::now(), None);
     loop {
@@ -160,7 +160,7 @@ fn problems(overview: &Overview) -> Vec<String> {
     unreachable.into_iter().chain(members.filter_map(MemberStatus::join_problem)).collect()
 }
 
-/// Counts the nodes that are up, in the table, and not known to be unreachable. A server counts once, if it has an owner:
+/// Counts the nodes that are up, in the table, and not known to be unreachable. A server counts once, if it has a primary:
 /// its second node may stand in for a machine that is missing.
 fn present(overview: &Overview) -> usize {
     let members = overview.status.iter().flat_map(|status| &status.members);
@@ -173,8 +173,8 @@ fn present(overview: &Overview) -> usize {
         overview.machines.iter().find(|it| it.is_server && it.nodes.contains(address))
     };
     let counted = members.filter(is_present).filter_map(|member| match server(&member.address) {
-        Some(Machine { address, state, owners, .. }) => {
-            (state == "up" && *owners > 0).then_some(address)
+        Some(Machine { address, state, primaries, .. }) => {
+            (state == "up" && *primaries > 0).then_some(address)
         }
         None => Some(&member.address),
     });
@@ -229,7 +229,7 @@ fn movable(overview: &Overview) -> Result<&Status> {
     let Some(status) = &overview.status else {
         bail!(no_status(overview, "how slots are shared out"));
     };
-    if !overview.service.authority_heard {
+    if !overview.service.leader_heard {
         bail!("no slot can move: the leader has not been heard for a while");
     }
     if let Some(reason) = status.obstacle() {
@@ -357,7 +357,7 @@ fn watch(connection: &mut Connection, force: bool, mut lost: LostSlots) -> Resul
     let mut progress = Progress::new("of their keys copied");
     loop {
         let overview = description(connection)?;
-        let status = overview.status.as_ref().filter(|_| overview.service.authority_heard);
+        let status = overview.status.as_ref().filter(|_| overview.service.leader_heard);
         if let Some(status) = status {
             let lost = lost.update(status);
             if is_balanced(status) {
@@ -412,7 +412,7 @@ mod tests {
             id: NodeId([number; 20]),
             role: Role::Node,
             address: format!("10.0.0.{number}:5000"),
-            is_authority: false,
+            is_leader: false,
             state: MemberState::Up,
             epoch: 7,
             capacity: u64::from(share) << 20,

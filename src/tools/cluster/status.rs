@@ -19,12 +19,12 @@ use std::process::ExitCode;
 /// Minimum and maximum width of the bar that shows how many keys have been copied.
 const BAR: (usize, usize) = (8, 24);
 
-/// The exit code of the command if the server does not serve all requests, has no contact with the authority, or too few
+/// The exit code of the command if the server does not serve all requests, has no contact with the leader, or too few
 /// voters are up to decide.
 const NOT_SERVING: u8 = 3;
 
 /// Shows the members of a cluster and ongoing changes. The exit code is 3 if the queried server does not serve
-/// requests, cannot reach a node with slots that is up, has no contact with the authority, too few voters are up to
+/// requests, cannot reach a node with slots that is up, has no contact with the leader, too few voters are up to
 /// decide, or slots wait for a node.
 ///
 /// # Errors
@@ -39,7 +39,7 @@ pub(crate) fn run(options: &Options, as_json: bool) -> Result<ExitCode> {
         let rescue = overview.status.as_ref().and_then(Status::rescue);
         let waits = overview.warnings.iter().any(|warning| warning.kind == Warning::SLOTS_WAIT);
         is_well = overview.service.serves_all()
-            && overview.service.authority_heard
+            && overview.service.leader_heard
             && rescue.is_none()
             && !waits;
         if as_json {
@@ -109,7 +109,7 @@ fn lines(overview: &Overview, nodes: &[NodeReport], width: usize) -> Vec<Line> {
         let mut remark =
             "A node knows only the slot table: ask a coordinator for the members' state."
                 .to_owned();
-        if let Some(seconds) = overview.service.authority_silent_s.filter(|_| !problem.is_empty()) {
+        if let Some(seconds) = overview.service.leader_silent_s.filter(|_| !problem.is_empty()) {
             remark.push_str(&format!(" This is the table of {} ago.", human::age(seconds)));
         }
         lines.extend(paint::wrap(Style::Faint, &remark, width));
@@ -130,7 +130,7 @@ fn lines(overview: &Overview, nodes: &[NodeReport], width: usize) -> Vec<Line> {
     let is_alone = matches!(machines, [only] if only.is_server && only.state == "up");
     if let Some(group) = &status.group {
         let summary = voters::summary(group);
-        if !summary.is_empty() && overview.service.authority_heard && !is_alone {
+        if !summary.is_empty() && overview.service.leader_heard && !is_alone {
             lines.push(Line::of(Style::Plain, &summary));
         }
         if !group.advice.is_empty() && ![problem, &rescue].contains(&&group.advice) {
@@ -224,10 +224,10 @@ fn changes(overview: &Overview, status: &Status, nodes: &[NodeReport], width: us
             count => changes.push(format!("{count} coordinators {what}")),
         }
     }
-    if !overview.service.authority_heard && status.age_ms < 1000 {
+    if !overview.service.leader_heard && status.age_ms < 1000 {
         // A leader that has lost its majority still makes its own status.
         changes.push("slots, tables and sizes are only this member's view".to_owned());
-    } else if !overview.service.authority_heard {
+    } else if !overview.service.leader_heard {
         changes.push(format!(
             "slots, tables and sizes are those of {} ago, when the leader was last heard",
             human::age(status.age_ms / 1000)
@@ -238,8 +238,8 @@ fn changes(overview: &Overview, status: &Status, nodes: &[NodeReport], width: us
     } else if overview.nodes.is_empty() {
         changes.push("no node has slots".to_owned());
     }
-    let copied = status.copied_percent().filter(|_| overview.service.authority_heard);
-    if overview.service.authority_heard && status.planned > 0 {
+    let copied = status.copied_percent().filter(|_| overview.service.leader_heard);
+    if overview.service.leader_heard && status.planned > 0 {
         let load = match rebalance::total_load(status, nodes) {
             (0, _) => String::new(),
             (keys, bytes) => {
@@ -304,7 +304,7 @@ fn members(status: &Status, nodes: &[NodeReport], standbys: Option<&Standbys>) -
                     "primary"
                 } else if is_node {
                     "node"
-                } else if member.is_authority {
+                } else if member.is_leader {
                     "leader"
                 } else {
                     "coordinator"
@@ -387,7 +387,7 @@ mod tests {
             id: NodeId([1; 20]),
             role: Role::Node,
             address: address.clone(),
-            is_authority: false,
+            is_leader: false,
             state: MemberState::Up,
             epoch: 7,
             capacity: 1 << 30,
@@ -407,7 +407,7 @@ mod tests {
         (report.cache.keys, report.cache.used_bytes) = (2400, 10 << 20);
         let (local, _) = ClusterHandle::new(NodeId([9; 20]), address, Secret::of(b"key"), None);
         let mut overview = Overview::of(&local);
-        overview.service.authority_heard = true;
+        overview.service.leader_heard = true;
         overview
             .nodes
             .push((Member { id: node.id, address: node.address.clone(), capacity: 1 }, 1));
@@ -425,7 +425,7 @@ mod tests {
         status.planned = 0;
         assert_eq!(page(&overview, &status, 200), "no changes under way\n");
         status.planned = 8192;
-        overview.service.authority_heard = false;
+        overview.service.leader_heard = false;
         assert!(!page(&overview, &status, 200).contains('█'));
     }
 

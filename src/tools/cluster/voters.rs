@@ -88,7 +88,7 @@ pub(crate) fn order(options: &Options, action: Action, names: &str) -> Result<Ex
             let status = description(&mut connection)?.status;
             // A new leader is listed only with its first heartbeat. Until then, other commands would be refused.
             let is_led =
-                status.iter().flat_map(|status| &status.members).any(|member| member.is_authority);
+                status.iter().flat_map(|status| &status.members).any(|member| member.is_leader);
             let group = status.and_then(|status| status.group).unwrap_or_default();
             if is_led && group.term > 0 && action.is_done(&group, names) {
                 print_line(&done(&group));
@@ -139,7 +139,7 @@ fn lines(overview: &Overview, width: usize) -> Result<Vec<Line>> {
     let Some(group) = status.group.as_ref().filter(|group| group.term > 0) else {
         let text = format!(
             "One coordinator decides on the slot table: {}. With three that have a data directory, they decide together.",
-            paint::harmless(&overview.service.authority)
+            paint::harmless(&overview.service.leader)
         );
         return Ok(paint::wrap(Style::Plain, &text, width));
     };

@@ -1,4 +1,4 @@
-//! Runs a link, an owner and its standby through random histories. Each client reads and increments counters of its own,
+//! Runs a link, a primary and its standby through random histories. Each client reads and increments counters of its own,
 //! so every reply is predictable. [`Records`] and [`remedies`] are the real ones.
 
 use super::{Records, Remedy, Unanswered, remedies};
@@ -50,9 +50,9 @@ struct Connection {
 #[derive(Default)]
 struct World {
     removed: Option<Rule>,
-    owner: State,
+    primary: State,
     standby: State,
-    /// The last owner, if it is cut off but still runs.
+    /// The last primary, if it is cut off but still runs.
     deposed: Option<State>,
     /// The link whose records the standby does not get.
     unfilled: Option<usize>,
@@ -79,7 +79,7 @@ impl World {
 
     fn connect(&mut self) {
         self.connections.push(Connection::default());
-        self.owner.records.insert(self.link(), Records::default());
+        self.primary.records.insert(self.link(), Records::default());
         self.standby.records.insert(self.link(), Records::default());
         self.answered = 0;
     }
@@ -94,21 +94,21 @@ impl World {
         let connection = &mut self.connections[link];
         let is_open = !connection.is_closed;
         let Some(request) = connection.requests.pop_front_if(|_| is_open) else { return };
-        let counter = &mut self.owner.counters[request.counter];
+        let counter = &mut self.primary.counters[request.counter];
         *counter += u8::from(request.writes);
         connection.executed += 1;
         connection.held.push_back(*counter);
         let (number, reply) = (connection.executed, [*counter]);
         if !self.holds(Rule::Atomic) {
-            self.standby = self.owner.clone();
+            self.standby = self.primary.clone();
         }
-        if let Some(records) = self.owner.records.get_mut(&link).filter(|_| request.writes) {
+        if let Some(records) = self.primary.records.get_mut(&link).filter(|_| request.writes) {
             records.add(number, &reply);
         }
     }
 
     fn replicate(&mut self) {
-        self.standby = self.owner.clone();
+        self.standby = self.primary.clone();
         self.standby.records.extend(self.unfilled.map(|link| (link, Records::default())));
         self.connections.iter_mut().for_each(|it| it.replies.append(&mut it.held));
     }
@@ -129,14 +129,14 @@ impl World {
 
     fn confirm(&mut self) {
         let number = if self.holds(Rule::Confirm) { self.answered } else { u64::MAX };
-        self.owner.records.entry(self.link()).and_modify(|records| _ = records.confirm(number));
+        self.primary.records.entry(self.link()).and_modify(|records| _ = records.confirm(number));
     }
 
     fn fail_over(&mut self, is_from_file: bool) {
         if is_from_file {
             self.standby.records.clear();
         }
-        self.deposed = Some(std::mem::replace(&mut self.owner, self.standby.clone()));
+        self.deposed = Some(std::mem::replace(&mut self.primary, self.standby.clone()));
         self.connections.iter_mut().for_each(|it| it.is_closed = true);
         self.resume();
     }
@@ -148,7 +148,7 @@ impl World {
             self.replicate();
         }
         let asked = self.deposed.take().filter(|_| !self.holds(Rule::Lease));
-        let report = asked.as_ref().unwrap_or(&self.owner).records.get(&link).cloned();
+        let report = asked.as_ref().unwrap_or(&self.primary).records.get(&link).cloned();
         let report = report.or((!self.holds(Rule::Known)).then(Records::default));
         let sent = std::mem::take(&mut self.sent);
         let describe = |(request, number): (&Request, u64)| Unanswered {
@@ -227,7 +227,7 @@ fn each_request_runs_once_and_none_fails() {
     for seed in 0..SEEDS {
         let world = run(seed, None, false);
         assert_eq!((world.wrong_replies, world.errors), (0, 0), "seed {seed}");
-        assert_eq!(world.owner.counters, world.writes, "seed {seed}");
+        assert_eq!(world.primary.counters, world.writes, "seed {seed}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Chooses the rules of `colocate-auto`, at the authority. It has no I/O and no clock.
+//! Chooses the rules of `colocate-auto`, at the leader. It has no I/O and no clock.
 
 use super::Survey;
 use crate::report::AutomaticRule;

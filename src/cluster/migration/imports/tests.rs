@@ -9,7 +9,7 @@ fn set(slots: Range<u16>) -> SlotSet {
     set
 }
 
-/// Completes slots that table 7 took from their owner, on connection 1.
+/// Completes slots that table 7 took from their primary, on connection 1.
 fn complete(imports: &Imports, slots: Range<u16>) -> Result<(), Incomplete> {
     imports.complete(1, std::slice::from_ref(&slots), 7)
 }
@@ -56,7 +56,7 @@ fn a_flush_concerns_the_databases_that_were_copied() {
     assert_eq!(imports.renew(1, 0), set(6..10));
     assert!(imports.admits(1, 6, 0));
     assert_eq!((imports.missing_of(1), complete(&imports, 6..7)), (0, Ok(())));
-    // The owner had lost the slots before this flush, so its copies are older.
+    // The primary had lost the slots before this flush, so its copies are older.
     imports.note_flushed(1, 7);
     imports.renew(1, 0);
     assert!(imports.admits(1, 7, 0));
@@ -74,8 +74,8 @@ fn a_flush_concerns_connections_that_begin_later() {
     imports.open();
     assert!(imports.admits(1, 0, 0) && imports.admits(1, 0, 1));
     let outdated = Incomplete::Outdated(Outdated { missing: 0, flushed: 1 });
-    assert_eq!(complete(&imports, 0..5), Err(outdated), "its owner may have executed it later");
-    assert_eq!(imports.complete(1, &[0..5, 6..7], 8), Ok(()), "the owner had lost no slot yet");
+    assert_eq!(complete(&imports, 0..5), Err(outdated), "its primary may have executed it later");
+    assert_eq!(imports.complete(1, &[0..5, 6..7], 8), Ok(()), "the primary had lost no slot yet");
 }
 
 #[test]
@@ -128,18 +128,18 @@ fn gives_up_what_leads_to_nothing() {
         let id = NodeId([number; 20]);
         table.admit(Member { id, address: "h:1".to_owned(), capacity: 1 });
     }
-    table.set_owner(0..5, None);
+    table.set_primary(0..5, None);
     let imports = begun();
     assert!(imports.abandon(|_| true, Some(0), &table).is_empty());
     assert_eq!(imports.abandon(|_| false, Some(0), &table), set(5..10));
     table.epoch = 8;
-    table.set_owner(0..3, Some(0));
-    table.set_owner(3..5, Some(1));
+    table.set_primary(0..3, Some(0));
+    table.set_primary(3..5, Some(1));
     assert_eq!(imports.abandon(|_| true, Some(0), &table), set(3..5));
     assert_eq!(imports.slots(), set(0..3));
     // The slots are assigned to this node, but another table takes them before it has served them.
     assert!(imports.close(0..3, 7).is_empty());
     table.epoch = 9;
-    table.set_owner(0..3, Some(1));
+    table.set_primary(0..3, Some(1));
     assert_eq!(imports.abandon(|_| true, Some(0), &table), set(0..3));
 }

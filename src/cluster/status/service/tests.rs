@@ -3,7 +3,7 @@
 use super::*;
 use crate::cluster::LEASE_MS;
 
-const AUTHORITY: NodeId = NodeId([1; 20]);
+const LEADER: NodeId = NodeId([1; 20]);
 const NODE: NodeId = NodeId([2; 20]);
 /// 13:40:05.
 const UNIX_S: u64 = 1_764_423_605;
@@ -27,30 +27,30 @@ fn heartbeat(id: NodeId, lease_ms: u64) -> Heartbeat {
     }
 }
 
-fn situation(owners: &[(NodeId, bool)]) -> Situation {
-    let has_nodes = !owners.is_empty();
-    let owners = owners.to_vec();
-    Situation { owners, has_nodes, refuses: false, starts_ms: 0, unreachable: Vec::new() }
+fn situation(primaries: &[(NodeId, bool)]) -> Situation {
+    let has_nodes = !primaries.is_empty();
+    let primaries = primaries.to_vec();
+    Situation { primaries, has_nodes, refuses: false, starts_ms: 0, unreachable: Vec::new() }
 }
 
 /// A coordinator with one node.
 struct Coordinator {
     monitor: Monitor,
-    owners: Vec<(NodeId, bool)>,
+    primaries: Vec<(NodeId, bool)>,
     changes: Vec<Change>,
 }
 
 impl Coordinator {
     fn new() -> Self {
-        let owners = vec![(NODE, false)];
-        Coordinator { monitor: Monitor::new(0), owners, changes: Vec::new() }
+        let primaries = vec![(NODE, false)];
+        Coordinator { monitor: Monitor::new(0), primaries, changes: Vec::new() }
     }
 
-    /// Lets time pass. The authority and the node are heard meanwhile, or not.
-    fn run(&mut self, from_ms: u64, to_ms: u64, has_authority: bool, lease_ms: Option<u64>) {
+    /// Lets time pass. The leader and the node are heard meanwhile, or not.
+    fn run(&mut self, from_ms: u64, to_ms: u64, has_leader: bool, lease_ms: Option<u64>) {
         for now_ms in (from_ms..to_ms).step_by(100) {
-            if has_authority && now_ms.is_multiple_of(500) {
-                self.monitor.granted(now_ms, AUTHORITY, "h:1");
+            if has_leader && now_ms.is_multiple_of(500) {
+                self.monitor.granted(now_ms, LEADER, "h:1");
             }
             if let Some(lease_ms) = lease_ms.filter(|_| now_ms.is_multiple_of(500)) {
                 self.monitor.sighted(now_ms, &heartbeat(NODE, lease_ms));
@@ -60,7 +60,7 @@ impl Coordinator {
     }
 
     fn look(&mut self, now_ms: u64) {
-        let change = self.monitor.check(now_ms, || situation(&self.owners));
+        let change = self.monitor.check(now_ms, || situation(&self.primaries));
         self.changes.extend(change);
     }
 
@@ -70,19 +70,19 @@ impl Coordinator {
 }
 
 #[test]
-fn a_coordinator_without_its_authority() {
+fn a_coordinator_without_its_leader() {
     let mut coordinator = Coordinator::new();
     coordinator.run(0, 10_000, true, Some(1000));
     let report = coordinator.report(10_000);
-    assert!(report.serving && report.authority_heard && report.problem.is_empty(), "{report:?}");
-    // The node's last lease ends while the authority is unavailable.
+    assert!(report.serving && report.leader_heard && report.problem.is_empty(), "{report:?}");
+    // The node's last lease ends while the leader is unavailable.
     coordinator.run(10_000, 10_500, false, Some(500));
     coordinator.run(10_500, 20_000, false, Some(0));
     let report = coordinator.report(20_500);
-    assert!(!report.serving && !report.authority_heard, "{report:?}");
+    assert!(!report.serving && !report.leader_heard, "{report:?}");
     let want = "the leader at h:1 has not been heard for 11 s: nothing has been served since 13:39:56 UTC (9 s ago)";
     assert_eq!(report.problem, want);
-    assert_eq!((report.authority.as_str(), report.authority_silent_s), ("h:1", Some(11)));
+    assert_eq!((report.leader.as_str(), report.leader_silent_s), ("h:1", Some(11)));
     assert_eq!(coordinator.changes, [Change::Stopped], "once");
     coordinator.run(20_000, 25_000, true, Some(1000));
     assert!(coordinator.report(25_000).problem.is_empty());
@@ -90,12 +90,12 @@ fn a_coordinator_without_its_authority() {
 }
 
 #[test]
-fn a_coordinator_that_alone_does_not_hear_the_authority() {
+fn a_coordinator_that_alone_does_not_hear_the_leader() {
     let mut coordinator = Coordinator::new();
     coordinator.run(0, 5000, true, Some(1000));
     coordinator.run(5000, 20_000, false, Some(1000));
     let report = coordinator.report(20_000);
-    assert!(report.serving && !report.authority_heard, "{report:?}");
+    assert!(report.serving && !report.leader_heard, "{report:?}");
     assert!(report.problem.starts_with("the leader at h:1 has not been heard for 15 s: no slot"));
     assert_eq!(coordinator.changes, []);
 }
@@ -125,20 +125,20 @@ fn a_coordinator_that_starts() {
 #[test]
 fn without_nodes_nothing_is_served() {
     let mut coordinator = Coordinator::new();
-    coordinator.owners.clear();
+    coordinator.primaries.clear();
     coordinator.run(0, 9000, true, None);
     assert_eq!(coordinator.report(9000).problem, "the cluster has no node: nothing is served");
     assert_eq!(coordinator.changes, [], "it is new");
-    coordinator.owners = vec![(NODE, false)];
+    coordinator.primaries = vec![(NODE, false)];
     coordinator.run(9000, 10_000, true, Some(1000));
     assert!(coordinator.report(10_000).serving);
-    coordinator.owners = vec![(NODE, true)];
+    coordinator.primaries = vec![(NODE, true)];
     coordinator.run(10_000, 11_000, true, None);
     let report = coordinator.report(11_000);
     assert!(
         report.problem.starts_with("no node of the cluster is up: nothing has been served since ")
     );
-    assert!(report.authority_heard);
+    assert!(report.leader_heard);
     assert_eq!(coordinator.changes, [Change::Stopped]);
 }
 
@@ -146,7 +146,7 @@ fn without_nodes_nothing_is_served() {
 fn a_node_that_is_up_but_unreachable() {
     let mut monitor = Monitor::new(0);
     let mut look = |now_ms: u64, is_unreachable: bool| {
-        monitor.granted(now_ms, AUTHORITY, "h:1");
+        monitor.granted(now_ms, LEADER, "h:1");
         let (address, reason) = ("h:2".to_owned(), Arc::from("refused"));
         let node = is_unreachable.then_some(Unreachable { id: NODE, address, reason });
         let unreachable = node.into_iter().collect();
@@ -173,15 +173,15 @@ fn a_node_that_is_up_but_unreachable() {
 }
 
 #[test]
-fn an_authority_that_grants_nothing() {
+fn a_leader_that_grants_nothing() {
     let mut monitor = Monitor::new(0);
-    monitor.granted(0, AUTHORITY, "h:1");
+    monitor.granted(0, LEADER, "h:1");
     monitor.check(100, || Situation { starts_ms: 1700, ..situation(&[(NODE, false)]) });
     let problem = |monitor: &Monitor, now_ms| monitor.service().report(now_ms, UNIX_S).problem;
     let want = "the leader at h:1 has just started, and grants leases in 2 s: nothing is served";
     assert_eq!(problem(&monitor, 100), want);
     for now_ms in (200..4000).step_by(100) {
-        monitor.answered(now_ms, AUTHORITY);
+        monitor.answered(now_ms, LEADER);
         monitor.check(now_ms, || situation(&[(NODE, false)]));
     }
     assert!(problem(&monitor, 4000).starts_with("the leader at h:1 responds, but grants no lease"));
@@ -189,11 +189,11 @@ fn an_authority_that_grants_nothing() {
     assert!(problem(&monitor, 4100).starts_with("this leader refuses to decide: nothing has"));
 }
 
-/// Nodes may reconnect to a restarted authority before their last leases have ended. The coordinator has then served.
+/// Nodes may reconnect to a restarted leader before their last leases have ended. The coordinator has then served.
 #[test]
-fn an_authority_that_refuses_while_leases_last() {
+fn a_leader_that_refuses_while_leases_last() {
     let mut monitor = Monitor::new(0);
-    monitor.granted(0, AUTHORITY, "h:1");
+    monitor.granted(0, LEADER, "h:1");
     monitor.sighted(100, &heartbeat(NODE, 900));
     let refuses = || Situation { refuses: true, ..situation(&[(NODE, false)]) };
     monitor.check(100, refuses);
@@ -213,7 +213,7 @@ fn an_authority_that_refuses_while_leases_last() {
 fn a_node_serves_while_it_has_a_lease() {
     let mut monitor = Monitor::new(0);
     assert_eq!(monitor.check_as_node(100, 0), None);
-    monitor.granted(500, AUTHORITY, "h:1");
+    monitor.granted(500, LEADER, "h:1");
     assert_eq!(monitor.check_as_node(500, 500 + LEASE_MS), None);
     assert!(monitor.service().report(500, UNIX_S).serving);
     assert_eq!(monitor.check_as_node(1000, 2000), None);
@@ -225,7 +225,7 @@ fn a_node_serves_while_it_has_a_lease() {
     assert_eq!(service.report(5000, UNIX_S).problem, want);
     assert_eq!(monitor.check_as_node(2000, 2000), Some(Change::Stopped));
     assert_eq!(monitor.check_as_node(2500, 2000), None);
-    monitor.answered(2600, AUTHORITY);
+    monitor.answered(2600, LEADER);
     assert_eq!(monitor.check_as_node(2600, 2000), None);
     let report = monitor.service().report(2600, UNIX_S);
     assert!(report.problem.starts_with("the leader at h:1 responds, but grants no lease: "));
@@ -236,20 +236,20 @@ fn a_node_serves_while_it_has_a_lease() {
 fn a_lease_that_ends_before_the_silence_is_long_is_not_refused() {
     let mut monitor = Monitor::new(0);
     // The reply took 600 ms. The lease counts from the request, so it ends that much before the silence is long enough.
-    monitor.granted(1000, AUTHORITY, "h:1");
+    monitor.granted(1000, LEADER, "h:1");
     assert_eq!(monitor.check_as_node(1000, 1900), None);
     assert_eq!(monitor.check_as_node(1950, 1900), Some(Change::Stopped));
     let report = monitor.service().report(1950, UNIX_S);
     assert!(report.problem.starts_with("the leader at h:1 has not been heard for "), "{report:?}");
-    assert!(!report.authority_heard);
+    assert!(!report.leader_heard);
 }
 
 #[test]
 fn an_answer_right_after_the_last_grant_is_no_refusal() {
     for is_node in [false, true] {
         let mut monitor = Monitor::new(0);
-        monitor.granted(0, AUTHORITY, "h:1");
-        monitor.answered(200, AUTHORITY);
+        monitor.granted(0, LEADER, "h:1");
+        monitor.answered(200, LEADER);
         let check = |now_ms| match is_node {
             true => monitor.check_as_node(now_ms, LEASE_MS),
             false => monitor.check(now_ms, || situation(&[(NODE, false)])),
@@ -269,7 +269,7 @@ fn an_old_picture_is_amended_by_what_was_heard_since() {
         id,
         role,
         address: "h:1".to_owned(),
-        is_authority: id == AUTHORITY,
+        is_leader: id == LEADER,
         state: MemberState::Up,
         epoch: 1,
         capacity: 1,
@@ -286,7 +286,7 @@ fn an_old_picture_is_amended_by_what_was_heard_since() {
         closed_port: None,
     };
     let members = vec![
-        member(AUTHORITY, Role::Coordinator),
+        member(LEADER, Role::Coordinator),
         member(NODE, Role::Node),
         member(gone, Role::Node),
         member(own, Role::Coordinator),

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// How often a blocked request with CLAIM looks for entries. No write announces that an entry has become idle.
 pub(crate) const CLAIM_POLL: Duration = Duration::from_millis(100);
 
-/// Refuses XNACK and CLAIM while a standby or the next owner of the stream may not know them. A journal is exempt: its
+/// Refuses XNACK and CLAIM while a standby or the next primary of the stream may not know them. A journal is exempt: its
 /// sender has checked.
 pub(crate) fn check_claiming(cx: &Context<'_, '_>) -> Result<(), Error> {
     if cx.session.is_import() {

@@ -71,11 +71,11 @@ struct Pop {
 impl Round<'_> {
     /// Returns whether further clients may be served at once.
     pub(super) async fn run(&self) -> bool {
-        let has_owner = |key: &usize| {
+        let has_primary = |key: &usize| {
             let slot = slot_of(self.request.key(*key));
             !matches!(self.router.node_of(&self.router.routes(), slot), Err(Stop::Wait))
         };
-        let mut keys: Vec<usize> = self.request.numbers().filter(has_owner).collect();
+        let mut keys: Vec<usize> = self.request.numbers().filter(has_primary).collect();
         while !keys.is_empty() && self.takers.borrow().iter().any(|it| it.is_waiting()) {
             let run = async |attempt: &mut Attempt| self.attempt(attempt, &keys).await;
             let mut txn = Txn::new(self.router, false, Room::Needed);

@@ -11,7 +11,7 @@ use crate::server::sleep;
 use bytes::Bytes;
 use std::time::Instant;
 
-/// The codes of errors that end when a slot has its next owner.
+/// The codes of errors that end when a slot has its next primary.
 const PASSING: [&str; 2] = ["-TRYAGAIN ", "-CLUSTERDOWN "];
 
 impl Waiting {

@@ -168,7 +168,7 @@ async fn serve_clients(router: &Rc<Router>, found: Found, pool: &Pool) {
             }
             continue;
         }
-        // The slot of a key has no owner at the moment.
+        // The slot of a key has no primary at the moment.
         let polls = watched.iter().any(Option::is_none);
         tokio::select! {
             biased;

@@ -18,7 +18,7 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl Waiting {
-    /// Reads the streams whose slots have an owner. After a notification, leaves out those that have had none: their nodes
+    /// Reads the streams whose slots have a primary. After a notification, leaves out those that have had none: their nodes
     /// may be busy. `watched` is empty at the first attempt. Returns the reply, if there is one.
     pub(super) async fn read(&mut self, watched: &[Option<Wakeup>]) -> Option<Bytes> {
         self.settle().await;
@@ -28,8 +28,8 @@ impl Waiting {
         let notices: Vec<_> = watched.iter().flatten().filter(|one| one.is_ready()).collect();
         let is_due = |&stream: &usize| {
             let is_quiet = matches!(watched.get(stream), Some(Some(one)) if !one.is_ready());
-            let has_owner = !matches!(self.node(stream), Err(Stop::Wait));
-            has_owner && (notices.is_empty() || !is_quiet)
+            let has_primary = !matches!(self.node(stream), Err(Stop::Wait));
+            has_primary && (notices.is_empty() || !is_quiet)
         };
         let streams: Vec<usize> = self.blocked.request.numbers().filter(is_due).collect();
         if streams.is_empty() {
@@ -76,7 +76,7 @@ impl Waiting {
         self.found.row.has(flag::WRITE)
     }
 
-    /// Replaces each `$` of XREAD by the current last id of its stream, unless the slot has no owner. Entries that are
+    /// Replaces each `$` of XREAD by the current last id of its stream, unless the slot has no primary. Entries that are
     /// added between two attempts must not be missed.
     async fn settle(&mut self) {
         if self.is_by_group() {

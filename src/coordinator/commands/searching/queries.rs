@@ -1,11 +1,11 @@
 //! Asks all nodes about an index, and puts the reply to a query together.
 //!
-//! A scan may take long, so it goes to each node on a lane instead of a shared link. It changes nothing, so the
-//! coordinator simply asks all nodes again until their answers fit together. Closing a lane ends the scan at its node.
+//! A scan may take long, so it goes to each node on a dedicated link instead of a shared link. It changes nothing, so the
+//! coordinator simply asks all nodes again until their answers fit together. Closing a dedicated link ends the scan at its node.
 
 use super::{KEYS_AT_ONCE, MOVING, PAUSE, Task, checked};
 use crate::config::Setting;
-use crate::coordinator::router::lane::{self, Lane};
+use crate::coordinator::router::dedicated::{self, DedicatedLink};
 use crate::feature::Feature;
 use crate::resp::{self, Args, Error, Output, Proto, Reply, raw};
 use crate::search::{
@@ -90,7 +90,7 @@ impl Task {
 
     fn first_claim(&self) -> Claim {
         let config = &self.server().config;
-        // A lane gives up on a larger reply, which would look like a failure of the node.
+        // A dedicated link gives up on a larger reply, which would look like a failure of the node.
         let of_clients = Some(config.clients_limit()).filter(|&it| it > 0).unwrap_or(u64::MAX);
         let gather_max = config.number_of(Setting::GatherMax);
         let shared = (SHARED_GATHERS * gather_max).min(of_clients / SHARED_PART);
@@ -217,7 +217,7 @@ impl Inquiry<'_> {
         Allowance::new(self.deadline, grant.claim.total_bytes())
     }
 
-    /// Asks all owners once, and merges their answers. The rows of each may take `bytes_max`.
+    /// Asks all primaries once, and merges their answers. The rows of each may take `bytes_max`.
     pub(super) async fn ask(self, wanted: Wanted, bytes_max: usize) -> Result<Answer, Error> {
         let Inquiry { task, index, args, deadline } = self;
         if task.find(args)?.id != index.id {
@@ -239,15 +239,18 @@ impl Inquiry<'_> {
         let mut request = BytesMut::new();
         resp::encode(&mut request, words.into_iter());
         let nodes = 0..task.router.routes().table().nodes().len();
-        let lanes: Vec<_> = nodes.map(|node| Lane::new(node, &task.router, Proto::Resp2)).collect();
-        let of_node =
-            async |lane: &Lane| checked(lane::answer(lane.ask(Proto::Resp2, 0, &request, 1)).await);
+        let dedicated_links: Vec<_> =
+            nodes.map(|node| DedicatedLink::new(node, &task.router, Proto::Resp2)).collect();
+        let of_node = async |dedicated: &DedicatedLink| {
+            checked(dedicated::answer(dedicated.ask(Proto::Resp2, 0, &request, 1)).await)
+        };
         // It waits for all nodes even after an error: the scans of further attempts would otherwise pile up.
-        let all = async { join_all(lanes.iter().map(of_node)).await.into_iter().collect() };
+        let all =
+            async { join_all(dedicated_links.iter().map(of_node)).await.into_iter().collect() };
         let replies: Vec<Bytes> = self.in_time(all).await?;
-        drop(lanes);
+        drop(dedicated_links);
         compute(replies.iter().map(Bytes::len).sum(), move || {
-            // A lane whose connection has ended replies with a null.
+            // A dedicated link whose connection has ended replies with a null.
             let decode =
                 |reply: Bytes| search::decode(raw::text(&reply).ok_or(Error::CLUSTER_DOWN)?);
             Answer::merge(replies.into_iter().map(decode).collect::<Result<_, _>>()?).ok_or(MOVING)

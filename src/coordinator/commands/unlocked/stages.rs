@@ -6,7 +6,7 @@ use crate::coordinator::plan::Part;
 use crate::coordinator::plan::failure::NOT_SENT;
 use crate::coordinator::plan::gather::{Held, Sink};
 use crate::coordinator::plan::transaction::Transaction;
-use crate::coordinator::router::lane::{Lane, Lanes, gather};
+use crate::coordinator::router::dedicated::{DedicatedLink, DedicatedLinks, gather};
 use crate::coordinator::router::{LinkChoice, Router};
 use crate::coordinator::transaction::queue::Executed;
 use crate::resp::Error;
@@ -46,14 +46,15 @@ impl Stages {
     /// Unless `one_by_one`, there is a single stage.
     pub(crate) fn new(
         (router, client): (&Rc<Router>, &Arc<Client>),
-        (choice, lanes): (LinkChoice, Option<Box<Lanes>>),
+        (choice, dedicated_links): (LinkChoice, Option<Box<DedicatedLinks>>),
         (transaction, parts): (Transaction, Vec<Part>),
         one_by_one: bool,
     ) -> Self {
         let memory = Cell::new(parts.iter().map(Part::memory).sum());
         let shared = Rc::new(Shared { held: Held::new(client.clone()), memory });
         let unsent = one_by_one.then(|| router.unsent.guard());
-        let sender = Sender { router: router.clone(), choice, lanes, shared: shared.clone() };
+        let sender =
+            Sender { router: router.clone(), choice, dedicated_links, shared: shared.clone() };
         let task = Box::pin(async move {
             let _unsent = unsent;
             sender.run(transaction, parts).await
@@ -75,15 +76,19 @@ impl Stages {
 struct Sender {
     router: Rc<Router>,
     choice: LinkChoice,
-    lanes: Option<Box<Lanes>>,
+    dedicated_links: Option<Box<DedicatedLinks>>,
     shared: Rc<Shared>,
 }
 
 impl Sender {
     async fn run(&self, transaction: Transaction, parts: Vec<Part>) -> Result<Executed, Error> {
         // Otherwise, the first nodes would execute their parts before another refuses its own.
-        if let Some(lanes) = self.lanes.as_ref().filter(|lanes| lanes.lanes.len() > 1) {
-            gather(self.sink(), lanes.ask_for_changes(self.choice.proto));
+        if let Some(dedicated_links) = self
+            .dedicated_links
+            .as_ref()
+            .filter(|dedicated_links| dedicated_links.dedicated_links.len() > 1)
+        {
+            gather(self.sink(), dedicated_links.ask_for_changes(self.choice.proto));
             if self.replies().await.iter().any(watching::has_changed) || self.has_new_table() {
                 return Ok(None);
             }
@@ -106,7 +111,7 @@ impl Sender {
             }
             // Watched keys may have moved and changed. Once a part was executed, the others follow: their nodes know
             // whether a watched key has changed.
-            let is_unchecked = |(_, part): &(usize, Part)| self.lane_to(part).is_some();
+            let is_unchecked = |(_, part): &(usize, Part)| self.dedicated_link_to(part).is_some();
             if !has_begun && self.has_new_table() && later.iter().flatten().any(is_unchecked) {
                 return Ok(None);
             }
@@ -116,18 +121,24 @@ impl Sender {
 
     /// Returns whether the keys were watched under another table.
     fn has_new_table(&self) -> bool {
-        self.lanes.as_ref().is_some_and(|lanes| lanes.epoch != self.router.routes().table().epoch())
+        self.dedicated_links.as_ref().is_some_and(|dedicated_links| {
+            dedicated_links.epoch != self.router.routes().table().epoch()
+        })
     }
 
     /// Returns the client's own connection for a part, if it watches keys at that node.
-    fn lane_to(&self, part: &Part) -> Option<&Lane> {
-        self.lanes.as_ref()?.lanes.iter().find(|lane| lane.node == part.node)
+    fn dedicated_link_to(&self, part: &Part) -> Option<&DedicatedLink> {
+        self.dedicated_links
+            .as_ref()?
+            .dedicated_links
+            .iter()
+            .find(|dedicated| dedicated.node == part.node)
     }
 
     /// Returns the stages, in reverse order. Nodes that may refuse their part come first, one at a time.
     fn arrange(&self, parts: Vec<Part>) -> Vec<Stage> {
         let (routes, now) = (self.router.routes(), Timestamp::now());
-        let watches = |part: &Part| self.lane_to(part).is_some();
+        let watches = |part: &Part| self.dedicated_link_to(part).is_some();
         let may_refuse = |part: &Part| watches(part) || routes.may_be_full(part.node, now);
         let (mut doubtful, rest): (Stage, Stage) =
             parts.into_iter().enumerate().partition(|(_, part)| may_refuse(part));
@@ -141,13 +152,13 @@ impl Sender {
     fn send(&self, transaction: &Transaction, stage: Stage) -> Option<Vec<usize>> {
         let (numbers, mut parts): (Vec<usize>, Vec<Part>) = stage.into_iter().unzip();
         if let [part] = parts.as_mut_slice()
-            && let Some(lane) = self.lane_to(part)
+            && let Some(dedicated) = self.dedicated_link_to(part)
         {
             let count = part.preamble + 1;
             let LinkChoice { proto, client, .. } = self.choice;
             gather(
                 self.sink(),
-                vec![lane.ask_for(client, proto, part.db, part.request.as_bytes(), count)],
+                vec![dedicated.ask_for(client, proto, part.db, part.request.as_bytes(), count)],
             );
             return Some(numbers);
         }

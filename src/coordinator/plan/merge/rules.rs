@@ -268,11 +268,11 @@ fn slowlog_limit(replies: &[Bytes]) -> Option<usize> {
 }
 
 /// SLOWLOG GET: the newest `count` entries of all nodes, with unique and stable ids. Client names are followed by the
-/// node. A server that `is_alone` keeps ids and names as they are. The second half of the replies are the limits.
+/// node. A server that `has_one_node` keeps ids and names as they are. The second half of the replies are the limits.
 pub(super) fn slowlog(
     count: usize,
     nodes: &[(String, u16)],
-    is_alone: bool,
+    has_one_node: bool,
     replies: &[Bytes],
     out: &mut BytesMut,
 ) -> Option<()> {
@@ -297,13 +297,13 @@ pub(super) fn slowlog(
     for (_, id, (node, number), time, us, args, addr, name) in entries {
         header(out, b'*', 6);
         let unique = id.checked_mul(NODES_MAX as i64)?.checked_add(i64::from(*number))?;
-        header(out, b':', if is_alone { id } else { unique });
+        header(out, b':', if has_one_node { id } else { unique });
         header(out, b':', time);
         header(out, b':', us);
         out.extend_from_slice(args);
         out.extend_from_slice(addr);
         let with_node = [name, b"@", node.as_bytes()].concat();
-        put_bulk(out, if is_alone { name } else { &with_node });
+        put_bulk(out, if has_one_node { name } else { &with_node });
     }
     Some(())
 }

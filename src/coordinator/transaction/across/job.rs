@@ -100,13 +100,13 @@ async fn encodings(
     nodes: &mut Nodes<'_>,
     key: &[u8],
 ) -> Result<Vec<(&'static Param, String)>, Halt> {
-    if let Some(known) = nodes.attempt.settings_at(nodes.attempt.owner(slot_of(key))?) {
+    if let Some(known) = nodes.attempt.settings_at(nodes.attempt.primary(slot_of(key))?) {
         return Ok(known);
     }
     let (request, mut encoded, mode) =
         (ArgsBuf::build(&ENCODINGS), BytesMut::new(), nodes.mode(""));
     request.args().encode_into(&mut encoded);
-    let to = (nodes.attempt.owner(slot_of(key))?, lookup(request.args())?);
+    let to = (nodes.attempt.primary(slot_of(key))?, lookup(request.args())?);
     nodes.attempt.send_part(to, &encoded, mode, When::Now).await?;
     let reply = nodes.attempt.replies().await?.pop().unwrap_or_default();
     let mut words = texts(&reply);

@@ -315,7 +315,7 @@ impl Attempt {
         let what: &[u8] = if spares_disk { b"RESIDENT" } else { b"KEY" };
         for &(db, key) in &keys {
             let fetch = ArgsBuf::build(&[b"LARDER", b"FETCH", key, bytes_max.as_bytes(), what]);
-            let (node, mut request) = (self.owner(slot_of(key))?, BytesMut::new());
+            let (node, mut request) = (self.primary(slot_of(key))?, BytesMut::new());
             fetch.args().encode_into(&mut request);
             let index = self.enlist(node, lookup(fetch.args())?).await?;
             self.add(index, &request, Mode::new(db, Proto::Resp2), Replying::Now);

@@ -45,7 +45,7 @@ impl Attempt {
         if found.row.has(flag::READONLY) && !tracker.broadcasts {
             tracker.note_request();
             for key in found.row.keys.positions(args).map(|at| args.at(at)) {
-                self.track(self.owner(slot_of(key))?, Some(key))?;
+                self.track(self.primary(slot_of(key))?, Some(key))?;
             }
         }
         Ok(())

@@ -5,7 +5,7 @@ use super::{Copier, Destination, Running, moves};
 use crate::cluster::{HEARTBEAT_MS, LEASE_MS, SlotSet, Table, Transfers};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The time that the authority has to find another node for refused slots. If it is down, the lease ends before.
+/// The time that the leader has to find another node for refused slots. If it is down, the lease ends before.
 const DETOUR_MS: u64 = LEASE_MS + HEARTBEAT_MS;
 /// Maximum number of runs in each list of a report, which must fit into a heartbeat.
 const RUNS_MAX: usize = 4096;
@@ -28,7 +28,7 @@ impl Copier {
     pub(crate) fn leave(&mut self, now_ms: u64) {
         self.drain = Some(Drain::default());
         if self.cluster.forbids_eviction.load(Relaxed) {
-            // Their next owners have not been told so.
+            // Their next primaries have not been told so.
             self.transfers.retain(|running| running.is_asked);
         }
         self.cluster.set_draining(true);
@@ -41,7 +41,7 @@ impl Copier {
         self.drain.as_ref().is_some_and(|drain| drain.is_out_of_room)
     }
 
-    /// Returns whether the next step of the drain is up to the authority: a copy is ready, or nothing is to be copied.
+    /// Returns whether the next step of the drain is up to the leader: a copy is ready, or nothing is to be copied.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.has_moves() || self.transfers.iter().any(|running| running.progress.borrow().is_ready)
     }
@@ -49,7 +49,7 @@ impl Copier {
     /// Returns when the drain last made progress. The handovers of the `suspended` slots make none.
     pub(crate) fn progress_ms(&mut self, now_ms: u64, table: &Table, suspended: &SlotSet) -> u64 {
         self.note_steps(now_ms);
-        // The authority takes no slots while those of another node are between two owners.
+        // The leader takes no slots while those of another node are between two primaries.
         let has_next = |next: u16| table.members.contains_key(&next);
         let moving = table.slots.iter().filter(|(_, slot)| slot.next.is_some_and(has_next));
         if self.is_waiting() && moving.flat_map(|(run, _)| run).any(|slot| !suspended.has(slot)) {
@@ -107,7 +107,7 @@ impl Copier {
         (left > 0).then(|| ((100 * moved + begun.sum::<usize>()) / (moved + left)).min(100) as u8)
     }
 
-    /// Returns what the authority needs for its plan, and the losses.
+    /// Returns what the leader needs for its plan, and the losses.
     pub(crate) fn report(&self, now_ms: u64) -> Transfers {
         let refused = self.destinations.iter().flat_map(|(&to, one)| moves(&one.refused, to));
         let refused = refused.take(RUNS_MAX).collect();

@@ -23,7 +23,7 @@ pub(super) struct Uncopied {
     pub(super) slots: SlotSet,
     /// Those of them of which a percentage of the keys has arrived.
     pub(super) partial: Vec<(SlotSet, u8)>,
-    /// Those that have no next owner, as all nodes stop. Nobody expects their keys to be kept.
+    /// Those that have no next primary, as all nodes stop. Nobody expects their keys to be kept.
     pub(super) unwanted: SlotSet,
 }
 

@@ -32,7 +32,7 @@ const SLOW_BYTES: u64 = 16 << 20;
 const LARGE: u64 = 32;
 /// Small slots leave this part of the memory to the clients of a node that evicts nothing.
 const SPARE: u64 = 64;
-/// How long a next owner that executes a script is asked, and how often.
+/// How long a next primary that executes a script is asked, and how often.
 const BUSY_MAX: Duration = Duration::from_secs(10);
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -40,7 +40,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Batch {
     pub(super) slots: SlotSet,
-    /// Slots for which the next owner has no room.
+    /// Slots for which the next primary has no room.
     pub(super) refused: SlotSet,
 }
 
@@ -186,7 +186,7 @@ impl Survey {
     }
 }
 
-/// Returns the next owner's reply to `INFO memory`.
+/// Returns the next primary's reply to `INFO memory`.
 async fn ask_memory(mut socket: Socket) -> Result<String> {
     let start = Instant::now();
     loop {
@@ -231,7 +231,7 @@ fn choose(slots: &SlotSet, others: &SlotSet, sizes: &Sizes, mut room: Room) -> B
     let small = slots.without(&large).without(&refused);
     let quick = set_of(each(&small).filter(|&slot| sizes.of(slot) < SLOW_BYTES));
     let next = if quick.is_empty() { small } else { quick };
-    // The sizes at the next owner differ a little, so it is asked again before it is full.
+    // The sizes at the next primary differ a little, so it is asked again before it is full.
     let (most, mut sum) = (BYTES_MAX.min(free / 2), 0);
     let mut slots = set_of(each(&next).take_while(|&slot| {
         let most = if sum == 0 { free } else { most };

@@ -40,7 +40,7 @@ fn force_is_for_what_is_to_move_now() {
 #[tokio::test(flavor = "current_thread")]
 async fn force_ends_when_other_slots_are_to_move() {
     let (mut copier, mut table) = (copier(), Table::default());
-    table.admit(Member { id: OTHER, address: next_owner().await.1, capacity: 1 });
+    table.admit(Member { id: OTHER, address: next_primary().await.1, capacity: 1 });
     copier.retry(0, true);
     for (now_ms, slots, is_forced) in
         [(0, 0..9, true), (FORCE_MS, 0..5, true), (FORCE_MS, 0..20, false)]
@@ -52,7 +52,7 @@ async fn force_ends_when_other_slots_are_to_move() {
 }
 
 #[test]
-fn a_leaving_node_asks_for_another_next_owner_instead_of_giving_up() {
+fn a_leaving_node_asks_for_another_next_primary_instead_of_giving_up() {
     let (mut copier, mut table) = (copier(), Table::default());
     table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     copier.set_moves(&[Move { slots: 0..9, to: OTHER }], &table);
@@ -150,7 +150,7 @@ async fn a_part_of_the_keys_is_handed_over_if_time_is_short() {
 }
 
 /// Returns the port of a node that does not reply, and its address.
-async fn next_owner() -> (TcpListener, String) {
+async fn next_primary() -> (TcpListener, String) {
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = port.local_addr().unwrap().to_string();
     (port, address)
@@ -165,7 +165,7 @@ async fn connection(port: &TcpListener) -> TcpStream {
 #[tokio::test(flavor = "current_thread")]
 async fn keys_are_copied_again_if_their_transfer_has_failed_when_a_table_takes_the_slots() {
     let (mut copier, mut table) = (copier(), Table::default());
-    let (port, address) = next_owner().await;
+    let (port, address) = next_primary().await;
     table.admit(Member { id: OTHER, address, capacity: 1 });
     copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
     let (asked, handovers) = run(&mut copier);
@@ -181,7 +181,7 @@ async fn keys_are_copied_again_if_their_transfer_has_failed_when_a_table_takes_t
 #[tokio::test(flavor = "current_thread")]
 async fn keys_are_copied_again_if_their_transfer_fails_when_a_table_takes_the_slots() {
     let (mut copier, mut slots) = (copier(), SlotSet::default());
-    let (port, address) = next_owner().await;
+    let (port, address) = next_primary().await;
     slots.insert(0..20);
     copier.start(OTHER, address, slots, None);
     let first = connection(&port).await;
@@ -194,9 +194,9 @@ async fn keys_are_copied_again_if_their_transfer_fails_when_a_table_takes_the_sl
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn keys_are_not_lost_if_the_next_owner_is_unreachable_for_a_moment() {
+async fn keys_are_not_lost_if_the_next_primary_is_unreachable_for_a_moment() {
     let (mut copier, mut slots) = (copier(), SlotSet::default());
-    let (port, address) = next_owner().await;
+    let (port, address) = next_primary().await;
     slots.insert(0..9);
     copier.start(OTHER, address, slots, Some(vec![(0..9, 7)]));
     for _ in 0..3 {

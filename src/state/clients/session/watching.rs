@@ -16,7 +16,7 @@ pub(crate) struct Watching {
     /// The keys, each with its database.
     pub(crate) keys: BTreeSet<(u8, Vec<u8>)>,
     /// On a coordinator: the connections on which nodes watch them.
-    pub(crate) lanes: Option<Box<dyn Any + Send>>,
+    pub(crate) dedicated_links: Option<Box<dyn Any + Send>>,
     bytes: usize,
 }
 

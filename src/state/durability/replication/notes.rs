@@ -13,7 +13,7 @@ pub(crate) enum Kind {
     Waits = 2,
     Libraries = 3,
     Tickets = 4,
-    /// The owner's monotonic clock, at the end of a round with changes. This and the following need feature level 2.
+    /// The primary's monotonic clock, at the end of a round with changes. This and the following need feature level 2.
     Position = 5,
     /// The standby syncs its log before it acknowledges the round.
     Sync = 6,

@@ -1,4 +1,4 @@
-//! A stream at its owner: which rounds the standby has, and what becomes of output that waits for the others. For a log,
+//! A stream at its primary: which rounds the standby has, and what becomes of output that waits for the others. For a log,
 //! the disk takes the place of the standby.
 
 use crate::journal::{Overflow, Rounds, frame};

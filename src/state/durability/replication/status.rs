@@ -23,7 +23,7 @@ pub(crate) struct Status {
     pub(crate) acknowledged: u64,
     /// The time since the last round was applied.
     pub(crate) lag_ms: u64,
-    /// The keys that the owner's walk has sent.
+    /// The keys that the primary's walk has sent.
     pub(crate) keys_filled: u64,
     /// How many streams have begun in this process, and how many have failed.
     pub(crate) streams: u64,

@@ -163,7 +163,7 @@ impl Node {
             .then_some(answer)
     }
 
-    /// The next owner may be behind, too, and accept the keys of a removed node.
+    /// The next primary may be behind, too, and accept the keys of a removed node.
     fn hand_over(&mut self) {
         let has_keys = !self.has_restarted && self.removed.is_none_or(|epoch| self.epoch < epoch);
         if has_keys && (self.own.ledger.admits(&FENCES[1], true) || !holds(Rule::Stay)) {
@@ -254,7 +254,7 @@ impl World {
         let at = index(inquiry.recipient());
         let (node, newest) = (&mut self.nodes[at], self.tables.len() - 1);
         if inquiry.recipient() != process(at, node.generation) {
-            // A former owner, which has forgotten the party.
+            // A former primary, which has forgotten the party.
             if inquiry.answer.is_none() && inquiry.may_deny(self.tables[newest][at], false) {
                 self.inquiries.push((newest, Inquiry { answer: Some(Stage::Lost), ..inquiry }));
             }

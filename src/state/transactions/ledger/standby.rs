@@ -221,7 +221,7 @@ impl Ledger {
         }
     }
 
-    /// Makes the owner's branches those of this node, and locks their slots.
+    /// Makes the primary's branches those of this node, and locks their slots.
     pub(crate) fn take_over(&self) {
         let mut branches = std::mem::take(&mut self.state.lock().inherited);
         branches.iter_mut().for_each(|(&id, branch)| self.keep_originals(id, branch));
@@ -238,7 +238,7 @@ impl Ledger {
         self.begun.notify_one();
     }
 
-    /// Forgets what an owner has noted.
+    /// Forgets what a primary has noted.
     pub(crate) fn forget_notes(&self) {
         let mut state = self.state.lock();
         state.inherited_runs.clear();

@@ -64,7 +64,7 @@ pub(crate) struct Work {
     pub(crate) values: Vec<Arc<Read>>,
     /// The memory of the cold values that its drafts have changed.
     pub(crate) returned_bytes: usize,
-    /// Those of which a standby knows only the names: the owner has evicted them, or not sent them yet.
+    /// Those of which a standby knows only the names: the primary has evicted them, or not sent them yet.
     pub(crate) missing: BTreeSet<(u8, Vec<u8>)>,
     /// The time of all its commands, once one has been executed.
     pub(crate) now: Option<u64>,

@@ -51,8 +51,8 @@ impl World {
     fn grant(&mut self, id: usize, node: usize, slots: &Slots) -> Result<(), &'static str> {
         self.transactions[id].held[node].add(slots);
         let holders = self.transactions.iter().filter(|one| one.held[node].overlaps(slots));
-        let is_alone = holders.count() == 1 && self.nodes[node].bars == 0;
-        is_alone.then_some(()).ok_or("a transaction shares a slot")
+        let is_only_holder = holders.count() == 1 && self.nodes[node].bars == 0;
+        is_only_holder.then_some(()).ok_or("a transaction shares a slot")
     }
 
     fn advance(&mut self, node: usize) -> Result<(), &'static str> {
