@@ -31,7 +31,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The parts "mixed" and "upgrade" build earlier releases.
+          # The part "upgrade" builds the latest release.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-node@v4

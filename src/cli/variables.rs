@@ -17,7 +17,7 @@ pub(super) const DIRECTIVE: &str = "directive";
 
 const PREFIX: &str = "LARDER_";
 /// Variables without a flag: those of the image, the client's history file, and those of the project's tests and benchmarks.
-const OTHERS: [&str; 21] = [
+const OTHERS: [&str; 19] = [
     image::AS_REDIS_SERVER,
     image::BIND,
     image::DIR,
@@ -33,10 +33,8 @@ const OTHERS: [&str; 21] = [
     "LARDER_SIMULATION_SEED",
     "LARDER_TEST_HOST",
     "LARDER_TEST_INSTALLED",
-    "LARDER_TEST_NEXT",
     "LARDER_TEST_ORACLE",
     "LARDER_TEST_PORT",
-    "LARDER_TEST_PREVIOUS",
     "LARDER_TEST_SEED",
     "LARDER_WRITE_README",
 ];

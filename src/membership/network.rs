@@ -634,18 +634,6 @@ impl Network {
             contact.heard = Instant::now();
         }
         contact.protocol = transport::common_version(&info.protocols);
-        if cfg!(feature = "next-protocol") {
-            // Tests that this release ignores unknown requests of the next one.
-            let empty = SentRequest {
-                cluster: None,
-                profile: None,
-                holding: None,
-                card: None,
-                coordinators: None,
-                request: Request::Empty,
-            };
-            self.swarm.behaviour_mut().rpc.send_request(&peer_id, empty);
-        }
         self.discovery.found(peer_id, kind, &info.listen_addrs);
         match kind {
             Kind::OnlyVoter if self.kind == Kind::OnlyVoter => Some(Event::Rival(id)),

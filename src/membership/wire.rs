@@ -165,9 +165,6 @@ struct RequestFields {
     edited: Option<(EditId, Edited)>,
     #[serde(skip_serializing_if = "Option::is_none")]
     inquiries: Option<(Epoch, Vec<Inquiry>)>,
-    /// A field, or alone a kind of request, that the next release might add.
-    #[cfg(feature = "next-protocol")]
-    next: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -345,9 +342,6 @@ struct AnswerFields {
     is_observer: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     referrals: Vec<Referral>,
-    /// A field that the next release might add.
-    #[cfg(feature = "next-protocol")]
-    next: u64,
 }
 
 impl From<SentAnswer> for AnswerFields {

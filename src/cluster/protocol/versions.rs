@@ -18,13 +18,10 @@ use crate::cluster::table::NodeId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// 1 in the build that simulates the next release in tests of mixed clusters (`tests/mixed`).
-const NEXT: u16 = if cfg!(feature = "next-protocol") { 1 } else { 0 };
-
 /// Versions of the member protocol that this release supports.
-pub(crate) const MEMBER_PROTOCOL: Versions = Versions { lowest: 1, highest: 1 + NEXT };
+pub(crate) const MEMBER_PROTOCOL: Versions = Versions { lowest: 1, highest: 1 };
 /// Versions of the link protocol that this release supports.
-pub(crate) const LINK_PROTOCOL: Versions = Versions { lowest: 1, highest: 1 + NEXT };
+pub(crate) const LINK_PROTOCOL: Versions = Versions { lowest: 1, highest: 1 };
 
 /// The versions of a protocol that one end supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -204,7 +204,7 @@ impl Preface {
     /// Returns the first message.
     fn hello(&self, affiliation: Affiliation) -> io::Result<Vec<u8>> {
         let Versions { lowest, highest } = MEMBER_PROTOCOL;
-        let more = affiliation.wire() + LATER;
+        let more = affiliation.wire();
         Ok([
             &MAGIC[..],
             &lowest.to_be_bytes(),
@@ -282,13 +282,6 @@ impl Preface {
         }
     }
 }
-
-/// Words that a later release adds to the first message. This release skips them.
-const LATER: &str = if cfg!(feature = "next-protocol") {
-    " something that only the next release knows"
-} else {
-    ""
-};
 
 /// Returns why two members must not be connected, if there is a reason. Both ends come to the same result.
 fn obstacle(dialer: Affiliation, listener: Affiliation) -> Option<Failure> {

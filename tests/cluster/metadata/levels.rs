@@ -42,11 +42,11 @@ fn a_directory_without_metadata_has_level_0_until_it_is_raised() {
 }
 
 #[test]
-#[ignore = "needs the previous release: tests/mixed"]
-fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
+#[ignore = "needs the latest release: .ci/long upgrade"]
+fn the_latest_release_blocks_the_upgrade_and_is_refused_after_it() {
     let mut home = Home::new();
-    let previous = std::env::var("LARDER_TEST_PREVIOUS").expect("the path of that release");
-    let this = std::mem::replace(&mut home.program, previous);
+    let latest = std::env::var("LARDER_TEST_LATEST").expect("the path of that release");
+    let this = std::mem::replace(&mut home.program, latest);
     let mut cluster = Cluster::start_in(home, 1, 2);
     done(&cluster.authority().server, &["ACL SETUSER app on >secret ~app:* +get"]);
     done(&cluster.authority().server, &["CONFIG SET slowlog-max-len 7"]);
@@ -70,8 +70,6 @@ fn the_previous_release_blocks_the_upgrade_and_is_refused_after_it() {
         wait_for("the status names it", || {
             cluster.authority().overview()["warnings"].to_string().contains(&old.server.addr)
         });
-        // These are the words of the previous release.
-        old.wait_logged(&["no authority has been heard"]);
         assert_eq!(old.overview()["epoch"], 0);
     }
 }
