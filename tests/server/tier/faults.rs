@@ -118,17 +118,17 @@ fn a_transaction_in_steps_leaves_no_fragment_of_an_unreadable_value() {
     let server = site.alone(&format!("--dir d --maxdisk 200mb --disk-at-once yes {ALL_KEYS}"));
     let conn = &mut server.conn();
     let bytes = random_bytes(100_000);
-    (0..300).for_each(|it| drop(conn.args(&[b"SET", format!("key:{it}").as_bytes(), &bytes])));
-    wait_for("the disk", || info(conn, "disk_values") == 300);
+    (0..900).for_each(|it| drop(conn.args(&[b"SET", format!("key:{it}").as_bytes(), &bytes])));
+    wait_for("the disk", || info(conn, "disk_values") == 900);
     set_fault(&site, 1, "unreadable", "cold");
-    let replies = transaction(conn, (0..600).map(|it| format!("APPEND key:{} x", it / 2)));
+    let replies = transaction(conn, (0..1800).map(|it| format!("APPEND key:{} x", it / 2)));
     // A key that is evicted before its first command starts anew, as those do whose values are read before the transaction.
     let is_new = |pair: &&[Value]| **pair == [Value::Int(1), Value::Int(2)];
     let failed = Vec::from_iter(replies.chunks(2).filter(|pair| !is_new(pair)).flatten());
     assert!(
         !failed.is_empty() && failed.iter().all(|it| it.text().contains("its key was evicted"))
     );
-    assert_eq!(conn.cmd("DBSIZE").int(), 300 - failed.len() as i64 / 2);
+    assert_eq!(conn.cmd("DBSIZE").int(), 900 - failed.len() as i64 / 2);
 }
 
 #[test]
