@@ -17,8 +17,8 @@ use std::net::SocketAddr;
 pub(crate) const SWITCH_MASTER: &[u8] = b"+switch-master";
 /// How the names of RedisInsight's connections begin. It shows no keys of a server that answers SENTINEL MASTERS.
 const INSIGHT: &str = "redisinsight";
-/// How the names of the libraries begin that ask a replica for its role. Each coordinator says `master`, which these
-/// libraries take for an error, so they get no replicas.
+/// The prefixes of the names of client libraries that ask a replica for its role. Each coordinator replies `master`, which
+/// these libraries take for an error, so they are told of no replicas.
 const CHECK_ROLES: [&str; 4] = ["ioredis", "iovalkey", "predis", "SE.Redis"];
 
 /// Begins like the error of Redis, by which tools tell that a server is no Sentinel.

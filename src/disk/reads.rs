@@ -41,7 +41,8 @@ impl Patience {
     pub(crate) const LOCKED: Patience = Patience(300);
     /// For a client, without a lock.
     pub(crate) const CLIENT: Patience = Patience(1000);
-    /// For a snapshot, a standby or a migration, which would lose all further values at once.
+    /// For a snapshot, a standby or a migration. Once such a walk has given up, all its further reads fail at once, so a
+    /// short stall would cost all values on disk.
     pub(crate) const WALK: Patience = Patience(10_000);
 }
 

@@ -118,7 +118,8 @@ impl Reader {
         self.queue.has_uses.store(is_on, SeqCst);
     }
 
-    /// Returns whether records wait. Uses of keys mark no round, so only this tells of them.
+    /// Returns whether records are waiting. The read of a key adds a record without beginning a round, so a caller that looks
+    /// only at rounds would miss that record.
     pub(crate) fn has_records(&self) -> bool {
         !self.queue.is_empty()
     }

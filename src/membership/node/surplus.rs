@@ -32,7 +32,8 @@ impl Surplus {
         capacity(limit.max(held))
     }
 
-    /// Ends the hold when it has served its purpose. `is_busy`: the node is loading keys, or has some of lost slots.
+    /// Lets the node evict its surplus once moving slots cannot relieve the node any further. `is_busy` says that the node is
+    /// loading keys, or still has keys of slots that it has lost.
     pub(super) fn check(
         &mut self,
         now_ms: u64,
