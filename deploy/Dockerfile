@@ -1,5 +1,5 @@
 # In the root of the repository: docker build -f deploy/Dockerfile -t larder --build-arg SOURCE_COMMIT=$(git rev-parse HEAD) .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 # For `larder --version`.

@@ -11,6 +11,7 @@
 //! Two more kinds of data are stored in other types: a [`hyperloglog`] in a string, and geographic positions in a
 //! sorted set, as a [`geohash`].
 
+pub(crate) mod allocator;
 pub(crate) mod buckets;
 mod data;
 pub(crate) mod double;

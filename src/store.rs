@@ -280,7 +280,7 @@ impl Store {
     /// Unlocks a shard, and then frees its garbage.
     fn unlock(&self, mut shard: MutexGuard<'_, Shard>) {
         let garbage = std::mem::take(&mut shard.garbage);
-        drop(shard);
+        self.waits.release(shard);
         self.free(garbage);
     }
 

@@ -92,7 +92,7 @@ need_venv() {
 }
 
 need_compilers() {
-    command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.95 or newer (rustup.rs)"
+    command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.100 or newer (rustup.rs)"
     need_programs cc:gcc make ps:procps
 }
 

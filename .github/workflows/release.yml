@@ -13,7 +13,7 @@ jobs:
     timeout-minutes: 90
     # Debian 12's glibc is the oldest that the packages support. Their test creates namespaces and mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

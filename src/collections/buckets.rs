@@ -129,7 +129,7 @@ impl<R: Records> Buckets<R> {
         }
         let numbers = hashes.map(|hash| self.number(hash));
         let buckets = numbers.map(|number| &self.segments[number / SEGMENT][number % SEGMENT]);
-        let buckets: SmallVec<[&Page; 16]> = buckets.inspect(|bucket| prefetch(*bucket)).collect();
+        let buckets: SmallVec<&Page, 16> = buckets.inspect(|bucket| prefetch(*bucket)).collect();
         buckets.into_iter().for_each(|bucket| prefetch_all(bucket));
     }
 

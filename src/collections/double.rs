@@ -11,7 +11,7 @@ const MANTISSA: i64 = 53;
 const EXPONENT_MIN: i64 = -1074;
 
 /// A printed double, of 25 bytes at most.
-pub(crate) type Text = SmallVec<[u8; 32]>;
+pub(crate) type Text = SmallVec<u8, 32>;
 
 /// Parses a numeric argument. Hexadecimal and infinite ones are valid; NaN is not, nor a number out of the range of a
 /// double.
@@ -164,7 +164,7 @@ pub(crate) fn print_plain(value: f64) -> String {
 fn whole(value: f64, max: f64) -> Option<Text> {
     let is_whole = value.abs() <= max && value.trunc() == value;
     (is_whole && (value != 0.0 || value.is_sign_positive()))
-        .then(|| Text::from_slice(itoa::Buffer::new().format(value as i64).as_bytes()))
+        .then(|| Text::from(itoa::Buffer::new().format(value as i64).as_bytes()))
 }
 
 /// Prints negative zero, and what is not finite.
@@ -176,7 +176,7 @@ fn special(value: f64) -> Option<Text> {
         _ if value.is_nan() => b"nan",
         _ => return None,
     };
-    Some(Text::from_slice(text))
+    Some(Text::from(text))
 }
 
 /// Prints the shortest text. Only a number with many zeros at one end gets an exponent.
@@ -218,19 +218,19 @@ fn lay_out(value: f64, digits: &[u8], exponent: i32, width: Option<usize>) -> Te
     }
     let point = if width.is_some() { 1 } else { exponent + 1 };
     let (before, after) = digits.split_at(digits.len().min(point.max(0) as usize));
-    text.extend_from_slice(if before.is_empty() { b"0" } else { before });
+    text.extend_from_slice_copy(if before.is_empty() { b"0" } else { before });
     text.extend(std::iter::repeat_n(b'0', (point.max(0) as usize) - before.len()));
     if !after.is_empty() {
         text.push(b'.');
         text.extend(std::iter::repeat_n(b'0', (-point).max(0) as usize));
-        text.extend_from_slice(after);
+        text.extend_from_slice_copy(after);
     }
     if let Some(width) = width {
-        text.extend_from_slice(if exponent < 0 { b"e-" } else { b"e+" });
+        text.extend_from_slice_copy(if exponent < 0 { b"e-" } else { b"e+" });
         let mut buffer = itoa::Buffer::new();
         let digits = buffer.format(exponent.unsigned_abs());
         text.extend(std::iter::repeat_n(b'0', width.saturating_sub(digits.len())));
-        text.extend_from_slice(digits.as_bytes());
+        text.extend_from_slice_copy(digits.as_bytes());
     }
     text
 }

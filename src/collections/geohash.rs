@@ -122,7 +122,7 @@ impl Point {
     }
 
     /// Returns the half-open score ranges that cover a shape around this point.
-    pub(crate) fn ranges(self, shape: Shape) -> SmallVec<[(f64, f64); 9]> {
+    pub(crate) fn ranges(self, shape: Shape) -> SmallVec<(f64, f64), 9> {
         let (width, height, reach) = match shape {
             Shape::Circle { radius } => (radius, radius, radius),
             Shape::Box { width, height } => {

@@ -7,14 +7,14 @@
 //! A value may change between two steps. A part of it is then moved twice or not at all, which does no harm. Memory
 //! that a clone shares stays where it is, since a copy would double it.
 
+use super::allocator;
 use std::sync::LazyLock;
-use tikv_jemalloc_ctl::{Access, AsName};
 use triomphe::Arc;
 
 /// The largest allocation that shares a slab with others: three and a half of the allocator's pages. Those have 4 KB, and
 /// on Arm 64 KB.
 static SLAB_BYTES_MAX: LazyLock<usize> =
-    LazyLock::new(|| b"arenas.page\0".name().read().unwrap_or(4usize << 10) / 2 * 7);
+    LazyLock::new(|| allocator::page_bytes().unwrap_or(4 << 10) / 2 * 7);
 /// A step moves this many bytes, which takes about 0.1 ms. Looking at an allocation counts as `VISIT_BYTES` more.
 const STEP_BYTES: usize = if cfg!(test) { 2 << 10 } else { 128 << 10 };
 const VISIT_BYTES: usize = 128;
@@ -137,10 +137,7 @@ mod tests {
 
     #[test]
     fn all_allocations_in_slabs_are_moved() {
-        let classes: u32 = b"arenas.nbins\0".name().read().unwrap();
-        let largest: usize =
-            format!("arenas.bin.{}.size\0", classes - 1).as_bytes().name().read().unwrap();
-        assert_eq!(*SLAB_BYTES_MAX, largest);
+        assert_eq!(*SLAB_BYTES_MAX, allocator::largest_in_slab().unwrap());
     }
 
     /// Counts how often it was moved.

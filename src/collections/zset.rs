@@ -298,7 +298,7 @@ impl<'a> ZsetRef<'a> {
     pub(crate) fn iter_back(self, ranks: Range<usize>) -> impl Iterator<Item = (&'a [u8], f64)> {
         match self {
             ZsetRef::Packed { .. } => {
-                let members: SmallVec<[_; 16]> = self.iter(ranks).collect();
+                let members: SmallVec<_, 16> = self.iter(ranks).collect();
                 Either::Packed(members.into_iter().rev())
             }
             ZsetRef::Big { set, .. } => Either::Big(set.iter_back(ranks)),

@@ -125,7 +125,7 @@ impl Context<'_, '_> {
             && found.row.has(flag::WRITE)
             && let Some(key) = single.or_else(|| only_key(found.row, args))
         {
-            self.keyspace.explain(key, &args.from(0).collect::<SmallVec<[_; 8]>>());
+            self.keyspace.explain(key, &args.from(0).collect::<SmallVec<_, 8>>());
         }
         let pause = match single {
             Some(key) => self.keyspace.close_changes_near(key),

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use std::ops::RangeInclusive;
 
 /// Returns an argument in upper case, to be matched against the names of options. Allocates nothing for those.
-pub(super) fn upper(option: &[u8]) -> smallvec::SmallVec<[u8; 16]> {
-    let mut word = smallvec::SmallVec::from_slice(option);
+pub(super) fn upper(option: &[u8]) -> smallvec::SmallVec<u8, 16> {
+    let mut word = smallvec::SmallVec::from(option);
     word.make_ascii_uppercase();
     word
 }

@@ -58,7 +58,7 @@ pub(super) fn has_two_forms(len: usize) -> bool {
 
 /// Returns the length that follows an element of `len` bytes, for reading backwards: seven bits in each byte, of which
 /// all but the first are marked.
-pub(super) fn back_length(len: usize, is_old: bool) -> SmallVec<[u8; 8]> {
+pub(super) fn back_length(len: usize, is_old: bool) -> SmallVec<u8, 8> {
     let bytes = len.max(1).ilog2() / 7 + 1 + u32::from(is_old && has_two_forms(len));
     let byte = |at: u32| (len >> (7 * at)) as u8 & 0x7f | if at + 1 < bytes { 0x80 } else { 0 };
     (0..bytes).rev().map(byte).collect()

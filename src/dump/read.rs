@@ -55,7 +55,7 @@ const UNPACKED_MAX: usize = 1 << 30;
 /// A string: a slice of the payload, or decoded.
 pub(super) enum Text<'a> {
     Slice(&'a [u8]),
-    Own(SmallVec<[u8; 24]>),
+    Own(SmallVec<u8, 24>),
 }
 
 impl Deref for Text<'_> {
@@ -71,7 +71,7 @@ impl Deref for Text<'_> {
 
 impl From<i64> for Text<'_> {
     fn from(number: i64) -> Self {
-        Text::Own(SmallVec::from_slice(itoa::Buffer::new().format(number).as_bytes()))
+        Text::Own(SmallVec::from(itoa::Buffer::new().format(number).as_bytes()))
     }
 }
 

@@ -108,7 +108,7 @@ impl Queue {
         let mut round = Round { replaced: std::mem::take(&mut replaced), ..Round::default() };
         let filled = self.filled.swap(0, SeqCst);
         let filled = (0..SHARDS).filter(|at| filled >> at & 1 == 1);
-        let mut shards: SmallVec<[_; SHARDS]> = filled.map(|at| self.shards[at].lock()).collect();
+        let mut shards: SmallVec<_, SHARDS> = filled.map(|at| self.shards[at].lock()).collect();
         let bytes = shards.iter().map(|shard| shard.buffer.block.len()).sum();
         if (1..BLOCK_BYTES).contains(&bytes) && shards.iter().all(|it| it.buffer.items.is_empty()) {
             let mut block = Vec::with_capacity(bytes);

@@ -81,7 +81,7 @@ pub(crate) struct Edit<'a> {
     pub(crate) deadline: Option<u64>,
     pub(crate) now: u64,
     /// The command; none if only the deadline has changed.
-    pub(crate) words: SmallVec<[&'a [u8]; 6]>,
+    pub(crate) words: SmallVec<&'a [u8], 6>,
 }
 
 /// A record.

@@ -2,7 +2,7 @@
 
 use super::StdStream;
 use super::tls::Session;
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::{RecursiveRwLock, RecursiveRwLockReadGuard};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 use socket2::SockRef;
@@ -13,10 +13,10 @@ use std::time::Duration;
 
 /// Where a connection lends its socket to other threads.
 #[derive(Default)]
-pub(crate) struct Loan(RwLock<Option<RawFd>>);
+pub(crate) struct Loan(RecursiveRwLock<Option<RawFd>>);
 
 /// Keeps a lent socket open.
-pub(crate) struct LoanGuard<'a>(RwLockReadGuard<'a, Option<RawFd>>);
+pub(crate) struct LoanGuard<'a>(RecursiveRwLockReadGuard<'a, Option<RawFd>>);
 
 #[allow(unsafe_code, reason = "the connection is a task of another runtime")]
 impl Loan {
@@ -34,7 +34,7 @@ impl Loan {
     }
 
     pub(crate) fn lock(&self) -> LoanGuard<'_> {
-        LoanGuard(self.0.read_recursive())
+        LoanGuard(self.0.read())
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) fn lock_keys<'a, 'k>(
     db: u8,
     now: u64,
 ) -> Result<Keyspace<'a>, Busy> {
-    let (mut wanted, mut first) = (LockSet::default(), SmallVec::<[u64; KEYS_MAX]>::new());
+    let (mut wanted, mut first) = (LockSet::default(), SmallVec::<u64, KEYS_MAX>::new());
     for hash in names.map(|name| store.hash(name)) {
         wanted.add_key(hash);
         if first.len() < KEYS_MAX {

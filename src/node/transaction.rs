@@ -208,12 +208,12 @@ pub(super) fn make_room<'a>(
     requests: impl Iterator<Item = (u8, (Found, Args<'a>))>,
     keyspace: &mut Keyspace<'_>,
 ) -> Result<(), store::Error> {
-    let mut sizes = SmallVec::<[(usize, usize); 16]>::new();
+    let mut sizes = SmallVec::<(usize, usize), 16>::new();
     let mut growth = keyspace.has_large_shard().then(Growth::new);
     // What trimming will have freed, and later writes have not taken.
     let mut spare = 0;
     // The requests of those sizes. Their keys are looked up only near the ceiling of exempt keys.
-    let mut writes = SmallVec::<[(u8, Found, Args<'a>); 16]>::new();
+    let mut writes = SmallVec::<(u8, Found, Args<'a>), 16>::new();
     for (db, (found, args)) in requests {
         keyspace.db = db;
         if found.row.has(flag::DENYOOM) {

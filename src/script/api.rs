@@ -137,7 +137,7 @@ fn gather(lua: Stack) -> Result<(), &'static str> {
 
 fn print(value: f64) -> double::Text {
     if value.is_nan() && value.is_sign_negative() {
-        return double::Text::from_slice(b"-nan");
+        return double::Text::from(b"-nan");
     }
     // Redis prints negative zero as an integer.
     double::print(value + 0.0)

@@ -5,13 +5,14 @@
 //! (`collections/relocate.rs`). The entries themselves need no such pass, as the store compacts their arenas.
 
 use crate::collections::Cursor;
+use crate::collections::allocator;
 use crate::state::NodeHandle;
 use crate::stats::process;
 use crate::store::{Budget, Defragmentation, SHARDS};
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use tikv_jemalloc_ctl::{Access, AsName, arenas};
+use tikv_jemalloc_ctl::arenas;
 
 /// A pass is followed by a pause of this many times its duration. The pause doubles after each pass that has not
 /// helped, since the holes may lie between the buffers of clients or scripts.
@@ -87,7 +88,7 @@ impl Defragmenter {
 
 fn run(node: &NodeHandle) {
     // The cache of a thread would hand each freed allocation out again for the next copy.
-    if let Err(error) = b"thread.tcache.enabled\0".name().write(false) {
+    if let Err(error) = allocator::disable_thread_cache() {
         return tracing::warn!(%error, "cannot defragment");
     }
     let mut steps = 0;
@@ -115,16 +116,9 @@ fn run(node: &NodeHandle) {
 fn use_emptiest_arena() {
     // This refreshes the statistics.
     process::allocator();
-    let holes = |arena: u32| {
-        let read = |what: &str| -> Option<usize> {
-            format!("stats.arenas.{arena}.{what}\0").as_bytes().name().read().ok()
-        };
-        let allocated = read("small.allocated")? + read("large.allocated")?;
-        // On Arm, the allocator's pages are larger than those of most systems.
-        let page_bytes: usize = b"arenas.page\0".name().read().ok()?;
-        Some((read("pactive")? * page_bytes).saturating_sub(allocated))
-    };
-    if let Some(arena) = (0..arenas::narenas::read().unwrap_or(0)).max_by_key(|&it| holes(it)) {
-        b"thread.arena\0".name().write(arena).ok();
+    if let Some(arena) =
+        (0..arenas::narenas::read().unwrap_or(0)).max_by_key(|&it| allocator::holes(it).ok())
+    {
+        allocator::use_arena(arena).ok();
     }
 }

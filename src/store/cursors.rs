@@ -32,6 +32,6 @@ impl Scanned {
         let tables = self.tables.lock();
         let own = tables.iter().filter(|(_, slots)| slots.has(slot)).map(|(&epoch, _)| epoch);
         let random = tables.is_empty().then_some(self.random);
-        own.chain(random).collect::<SmallVec<[_; 4]>>().into_iter()
+        own.chain(random).collect::<SmallVec<_, 4>>().into_iter()
     }
 }

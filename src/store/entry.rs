@@ -263,14 +263,14 @@ impl Entries {
     pub(super) fn to_input<'a>(
         &self,
         handle: u32,
-        copy: &'a mut SmallVec<[u8; COPIED]>,
+        copy: &'a mut SmallVec<u8, COPIED>,
     ) -> Input<'a> {
         let cell = self.arena.cell(handle);
         let meta = Meta::of(cell);
         if meta.is_large() {
             return Input::Placed(self.number(handle));
         }
-        copy.extend_from_slice(&cell[meta.value_at()..meta.len()]);
+        copy.extend_from_slice_copy(&cell[meta.value_at()..meta.len()]);
         match copy.split_first() {
             Some((&what, bytes)) if meta.is_typed() => {
                 Input::Packed { what: TypeByte(what), bytes }

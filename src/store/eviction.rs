@@ -180,7 +180,7 @@ impl Eviction {
                     }
                 }
                 Change::Gather(position) => {
-                    let mut found: smallvec::SmallVec<[u32; 32]> = smallvec::SmallVec::new();
+                    let mut found: smallvec::SmallVec<u32, 32> = smallvec::SmallVec::new();
                     let next = index.scan(position, entries, |handle| found.push(handle));
                     for handle in found {
                         if entries.list(handle) == list::NONE {

@@ -50,7 +50,7 @@ const LOAD_MIN: u64 = 5;
 /// Maximum number of primary buckets.
 const BUCKETS_MAX: u32 = STORED;
 
-type Gathered = SmallVec<[(u32, u8); 32]>;
+type Gathered = SmallVec<(u32, u8), 32>;
 
 /// What the index needs to know about its entries.
 pub(super) trait Hashes {

@@ -87,7 +87,7 @@ pub(super) enum Extent {
 pub(super) struct Open {
     pub(super) hash: u64,
     pub(super) db: u8,
-    pub(super) key: SmallVec<[u8; 48]>,
+    pub(super) key: SmallVec<u8, 48>,
     pub(super) extent: Extent,
 }
 

@@ -154,10 +154,13 @@ impl<'a> Keyspace<'a> {
     #[inline(always)]
     pub(crate) fn release(&mut self) {
         // Mostly, one shard is locked and has nothing to free.
-        if self.locked.is_power_of_two() {
+        if let Some(store) = self.store
+            && self.locked.is_power_of_two()
+        {
             let guard = &mut self.guards[self.locked.trailing_zeros() as usize % SHARDS];
             if let Some(mut shard) = guard.take_if(|shard| shard.garbage.is_empty()) {
                 (shard.followers.writer, self.locked) = (0, 0);
+                store.waits.release(shard);
             }
         }
         if self.locked != 0 || self.several.is_some() || !self.garbage.is_empty() {
@@ -168,12 +171,13 @@ impl<'a> Keyspace<'a> {
     fn unlock(&mut self) {
         let mut garbage = std::mem::take(&mut self.garbage);
         for index in indexes(std::mem::take(&mut self.locked)) {
-            if let Some(mut shard) = self.guards[index].take() {
+            if let Some((store, mut shard)) = self.store.zip(self.guards[index].take()) {
                 shard.followers.writer = 0;
                 if !shard.garbage.is_empty() {
                     shard.entries.compressed.segments.forget_fetched();
                     garbage.append(&mut shard.garbage);
                 }
+                store.waits.release(shard);
             }
         }
         self.several = None;

@@ -74,6 +74,7 @@ impl Moment {
             unwalked.cursor = cursor.position();
             shard.followers.moments.push(unwalked);
         }
+        self.store.waits.release(shard);
     }
 
     /// Takes what the walk has not reached out of a shard.

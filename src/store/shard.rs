@@ -206,7 +206,7 @@ impl Shard {
         position: u32,
         mut visit: impl FnMut(&mut Shard, u32),
     ) -> Option<u32> {
-        let mut handles: smallvec::SmallVec<[u32; 32]> = Default::default();
+        let mut handles: smallvec::SmallVec<u32, 32> = Default::default();
         let next = self.index.scan(position, &self.entries, |handle| handles.push(handle));
         if let Some(next) = next {
             // The next bucket arrives while this one is visited.

@@ -250,7 +250,7 @@ impl Tracked {
     }
 
     /// Returns the readers in the slots of a key; [`MANY`] stands for those in a set.
-    fn listed(&self, hash: u64) -> SmallVec<[u32; FEW]> {
+    fn listed(&self, hash: u64) -> SmallVec<u32, FEW> {
         let slots = self.positions(hash as u32).map(|at| self.slots[at]);
         slots.filter(|slot| slot[..2] == halves(hash)).map(|slot| slot[2]).collect()
     }

@@ -1,9 +1,10 @@
 //! Waiting for locked shards. A script may lock all shards for a long time. Its worker then also serves the clients of
 //! workers that wait for it (`server/attendant.rs`), and after some time, requests no longer wait.
 
+use parking_lot::MutexGuard;
 use std::cell::Cell;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::time::{Duration, Instant};
 
 /// Shards are normally not locked for longer than this.
@@ -39,17 +40,27 @@ pub(crate) struct Waits {
     requests: AtomicU64,
     /// Workers that wait as long as necessary.
     others: AtomicU64,
+    /// The number of threads of any kind that have waited for longer than [`SHORT_WAIT`].
+    overdue: AtomicU32,
     /// How long requests have waited in total, in nanoseconds.
     waited_ns: AtomicU64,
 }
 
 impl Waits {
+    /// Releases a lock. While a thread is overdue, the lock goes straight to a thread that waits. Otherwise somebody who
+    /// locks a shard for one step after another would take it back each time, before the other thread has woken.
+    #[inline(always)]
+    pub(super) fn release<T>(&self, guard: MutexGuard<'_, T>) {
+        if self.overdue.load(Relaxed) == 0 { drop(guard) } else { MutexGuard::unlock_fair(guard) }
+    }
+
     /// Waits for a lock. `lock` tries to acquire it for a given time.
     #[cold]
     pub(super) fn wait<G>(&self, lock: impl Fn(Duration) -> Option<G>) -> G {
         lock(SHORT_WAIT).unwrap_or_else(|| {
             let worker = WORKER.get();
             self.others.fetch_or(worker, SeqCst);
+            self.overdue.fetch_add(1, Relaxed);
             let guard = loop {
                 if let Some(guard) = lock(Duration::MAX) {
                     break guard;
@@ -57,6 +68,7 @@ impl Waits {
             };
             // This must happen while the lock is still held, before another script can lock all shards.
             self.others.fetch_and(!worker, SeqCst);
+            self.overdue.fetch_sub(1, Relaxed);
             guard
         })
     }
@@ -87,6 +99,7 @@ impl Waits {
         }
         let worker = WORKER.get();
         self.requests.fetch_or(worker, SeqCst);
+        self.overdue.fetch_add(1, Relaxed);
         let guard = loop {
             if self.is_busy.load(SeqCst) {
                 break Err(Busy);
@@ -96,6 +109,7 @@ impl Waits {
             }
         };
         self.requests.fetch_and(!worker, SeqCst);
+        self.overdue.fetch_sub(1, Relaxed);
         guard
     }
 
@@ -132,6 +146,23 @@ mod tests {
             assert!(start.elapsed() < Duration::from_secs(20), "it takes too long");
             thread::sleep(SHORT_WAIT);
         }
+    }
+
+    #[test]
+    fn an_overdue_thread_gets_the_lock_before_its_holder_can_take_it_back() {
+        let is_handed_over = || {
+            let (mutex, waits) = (Mutex::new(false), Waits::default());
+            let step = mutex.lock();
+            thread::scope(|scope| {
+                scope.spawn(|| *waits.wait(|time| mutex.try_lock_for(time)) = true);
+                wait_until(|| waits.overdue.load(SeqCst) == 1);
+                thread::sleep(STEP);
+                waits.release(step);
+                mutex.try_lock().is_none_or(|has_run| *has_run)
+            })
+        };
+        // On a busy machine, the other thread may not have gone to sleep yet.
+        wait_until(|| (0..5).all(|_| is_handed_over()));
     }
 
     #[test]

@@ -78,7 +78,7 @@ pub(super) fn raise(bytes: &mut Vec<u8>, mark: Mark, max: usize) -> bool {
         before = run.at;
     }
     let Some(run) = found.filter(|_| mark.rank <= RANK_MAX) else { return false };
-    let mut parts = SmallVec::<[u8; 8]>::new();
+    let mut parts = SmallVec::<u8, 8>::new();
     push(&mut parts, mark.register - run.registers.start, run.rank);
     push(&mut parts, 1, mark.rank);
     push(&mut parts, run.registers.end - mark.register - 1, run.rank);

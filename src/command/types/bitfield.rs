@@ -118,7 +118,7 @@ impl Field {
 
 impl Step {
     /// Parses the operations of a request.
-    fn parse_all(args: Args<'_>, len_max: u64) -> Result<SmallVec<[Step; 4]>, Error> {
+    fn parse_all(args: Args<'_>, len_max: u64) -> Result<SmallVec<Step, 4>, Error> {
         let (mut steps, mut overflow, mut at) = (SmallVec::new(), Overflow::Wrap, 2);
         while at < args.len() {
             let behind = args.len() - at - 1;

@@ -130,7 +130,7 @@ impl Insertion {
         self,
         cx: &mut Context<'_, '_>,
         args: Args<'_>,
-    ) -> Result<SmallVec<[Result<bool, Full>; 16]>, Error> {
+    ) -> Result<SmallVec<Result<bool, Full>, 16>, Error> {
         if let growth @ 1.. = self.growth(cx.keyspace, args)? {
             make_room(cx, key(args), growth)?;
         }

@@ -69,7 +69,7 @@ pub(crate) fn geoadd(
     }
     let points = (start..args.len()).step_by(3).map(|at| point(args.at(at), args.at(at + 1)));
     let scores = points.map(|point| point.map(Point::score));
-    let scores = scores.collect::<Result<SmallVec<[f64; 8]>, _>>()?;
+    let scores = scores.collect::<Result<SmallVec<f64, 8>, _>>()?;
     add.run(cx, key(args), args.from(start + 2).step_by(3).zip(scores), reply)
 }
 

@@ -274,7 +274,7 @@ fn take<'a>(
     reply: &mut Reply<'_>,
     fields: impl ExactSizeIterator<Item = &'a [u8]> + Clone,
     mut change: impl FnMut(&mut Hash, &[u8]) -> bool,
-) -> Result<SmallVec<[&'a [u8]; 4]>, Error> {
+) -> Result<SmallVec<&'a [u8], 4>, Error> {
     let (now, mut changed) = (cx.now(), SmallVec::new());
     let count = fields.len();
     let taken = cx.keyspace.try_update_existing(key(args), |hash: &mut Hash| {

@@ -20,7 +20,7 @@ const VALUES_MAX: usize = 1 << 24;
 const LONG_WEIGHT: usize = 64;
 
 /// An owned element, since other keys are read while it is in use.
-type Element = SmallVec<[u8; 24]>;
+type Element = SmallVec<u8, 24>;
 
 /// The argument of BY or GET.
 enum Pattern<'a> {
@@ -177,20 +177,20 @@ fn elements(
     let from_end = len - range.end..len - range.start;
     let elements = match collection {
         Collection::List(list) if is_ordered && options.descending => {
-            list.iter_back(from_end).map(Element::from_slice).collect()
+            list.iter_back(from_end).map(Element::from).collect()
         }
-        Collection::List(list) => list.iter(range).map(Element::from_slice).collect(),
+        Collection::List(list) => list.iter(range).map(Element::from).collect(),
         Collection::Zset(zset) if is_ordered && options.descending => {
-            zset.iter_back(from_end).map(|(member, _)| Element::from_slice(member)).collect()
+            zset.iter_back(from_end).map(|(member, _)| Element::from(member)).collect()
         }
         Collection::Zset(zset) => {
-            zset.iter(range).map(|(member, _)| Element::from_slice(member)).collect()
+            zset.iter(range).map(|(member, _)| Element::from(member)).collect()
         }
         Collection::Set(set) => {
             if options.unsorted && options.steady {
                 (options.unsorted, options.alpha, options.by) = (false, true, None);
             }
-            set.iter().map(Element::from_slice).collect()
+            set.iter().map(Element::from).collect()
         }
         _ => return Err(Error::WRONG_TYPE),
     };

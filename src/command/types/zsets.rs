@@ -147,7 +147,7 @@ pub(crate) fn zadd(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let (add, start) = Add::parse(args)?;
-    let mut scores = smallvec::SmallVec::<[f64; 8]>::new();
+    let mut scores = smallvec::SmallVec::<f64, 8>::new();
     for at in (start..args.len()).step_by(2) {
         scores.push(double::parse(args.at(at)).ok_or(Error::NOT_FLOAT)?);
     }

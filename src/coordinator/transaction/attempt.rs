@@ -157,7 +157,7 @@ pub(super) struct Findings {
 struct Share {
     prefix: CommonPrefix,
     /// The indexes of its participants.
-    participants: SmallVec<[usize; 4]>,
+    participants: SmallVec<usize, 4>,
     /// It is in a batch without needing a transaction, so the statistics leave it out.
     is_guest: bool,
     /// The statistics count all nodes of the attempt for this request, not only its participants.

@@ -14,7 +14,7 @@ const FREED_PAGES: usize = 16;
 
 #[derive(Clone)]
 pub(super) struct Bitmap {
-    pages: SmallVec<[Arc<[u8]>; 1]>,
+    pages: SmallVec<Arc<[u8]>, 1>,
     /// In bytes.
     len: usize,
 }

@@ -4,7 +4,7 @@ use super::bitmap::Bitmap;
 use crate::collections::hyperloglog::murmur_with_seed;
 use crate::collections::pack::allocated;
 use crate::collections::{Cursor, Relocate};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::f64::consts::LN_2;
 
 /// Maximum size of all bitmaps of a filter: enough for a billion items at an error rate of 0.1 %.
@@ -107,7 +107,7 @@ pub(crate) struct Filter {
     pub(super) options: u32,
     pub(super) expansion: u32,
     /// At least one. Items are added to the last.
-    pub(super) layers: SmallVec<[Layer; 1]>,
+    pub(super) layers: SmallVec<Layer, 1>,
 }
 
 impl Filter {
@@ -118,7 +118,7 @@ impl Filter {
         Ok(Filter {
             options: if is_fixed { USUAL_OPTIONS | FIXED } else { USUAL_OPTIONS },
             expansion: shape.expansion,
-            layers: smallvec![Layer::new(shape.capacity, error_rate, BYTES_MAX)?],
+            layers: [Layer::new(shape.capacity, error_rate, BYTES_MAX)?].into(),
         })
     }
 

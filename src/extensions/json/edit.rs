@@ -7,7 +7,7 @@ use super::text::{Children, close};
 use smallvec::SmallVec;
 
 /// The place of a value: its position among the children of each array or object on the way from the root.
-pub(super) type Location = SmallVec<[u32; 6]>;
+pub(super) type Location = SmallVec<u32, 6>;
 
 pub(super) struct Edit {
     pub(super) location: Location,

@@ -42,7 +42,7 @@ pub(crate) fn parse_rounding(json: &[u8], precision: Option<Precision>) -> Resul
 struct Writer {
     out: Vec<u8>,
     /// The hashes of the names so far in all open objects.
-    names: SmallVec<[u64; 32]>,
+    names: SmallVec<u64, 32>,
     precision: Option<Precision>,
 }
 

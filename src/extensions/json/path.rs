@@ -25,11 +25,11 @@ pub(crate) struct Path {
 }
 
 /// The name of a member, quoted as in documents.
-pub(super) type Name = SmallVec<[u8; 24]>;
+pub(super) type Name = SmallVec<u8, 24>;
 
 pub(super) enum Step {
-    Names(SmallVec<[Name; 1]>),
-    Indexes(SmallVec<[i64; 2]>),
+    Names(SmallVec<Name, 1>),
+    Indexes(SmallVec<i64, 2>),
     Slice {
         start: i64,
         end: i64,
@@ -197,7 +197,7 @@ impl<'a> Parser<'a> {
         });
         (!bare.is_empty()).then(|| {
             let mut name = Name::new();
-            [b"\"", bare, b"\""].into_iter().for_each(|part| name.extend_from_slice(part));
+            [b"\"", bare, b"\""].into_iter().for_each(|part| name.extend_from_slice_copy(part));
             Step::Names([name].into())
         })
     }
@@ -210,7 +210,9 @@ impl<'a> Parser<'a> {
             return Ok(Step::Filter(Box::new(self.filter()?)));
         }
         if matches!(self.peek(), Some(b'"' | b'\'')) {
-            return self.list(",", |parser| Ok(quoted(&parser.string()?).into())).map(Step::Names);
+            return self
+                .list(",", |parser| Ok(Name::from(quoted(&parser.string()?))))
+                .map(Step::Names);
         }
         let (before, start) = (self.at, self.integer());
         if !self.eat(":") {

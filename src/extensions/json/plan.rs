@@ -24,7 +24,7 @@ pub(crate) enum Condition {
 
 pub(crate) struct Plan {
     pub(crate) work: Work,
-    edits: SmallVec<[Edit; 1]>,
+    edits: SmallVec<Edit, 1>,
     /// The changed document, instead of edits, if the matches overlap.
     result: Option<Document>,
     /// The bytes of text that the edits add, at most, and those that they remove, at least.
@@ -34,8 +34,8 @@ pub(crate) struct Plan {
 
 /// If a match repeats another one or lies within it, returns the indexes of all with inner and later values first.
 /// Changing them in that order moves no match that is still to come.
-fn order_if_overlapping(matches: &[&Match<'_>]) -> Option<SmallVec<[usize; 2]>> {
-    let mut order: SmallVec<[usize; 2]> = (0..matches.len()).collect();
+fn order_if_overlapping(matches: &[&Match<'_>]) -> Option<SmallVec<usize, 2>> {
+    let mut order: SmallVec<usize, 2> = (0..matches.len()).collect();
     order.sort_by_key(|&index| std::cmp::Reverse(&matches[index].location));
     let overlaps = |it: &[usize]| matches[it[0]].location.starts_with(&matches[it[1]].location);
     order.windows(2).any(overlaps).then_some(order)

@@ -14,7 +14,7 @@ pub(crate) struct Match<'a> {
     pub(super) location: Location,
 }
 
-pub(crate) type Matches<'a> = SmallVec<[Match<'a>; 1]>;
+pub(crate) type Matches<'a> = SmallVec<Match<'a>, 1>;
 
 impl<'a> Match<'a> {
     /// Returns the number of arrays and objects around the value.
@@ -116,7 +116,7 @@ impl<'a> Search<'a, '_> {
                 return Err(Error::TooManyMatches);
             }
             self.work.spend(size_of_val(&walk.location[..]))?;
-            walk.matches.push(Match { value, location: Location::from_slice(&walk.location) });
+            walk.matches.push(Match { value, location: walk.location.clone() });
             return Ok(());
         };
         match step {
@@ -171,7 +171,7 @@ impl<'a> Search<'a, '_> {
         &mut self,
         operand: &'v Operand,
         current: Json<'a>,
-    ) -> Result<SmallVec<[Json<'v>; 1]>, Error>
+    ) -> Result<SmallVec<Json<'v>, 1>, Error>
     where
         'a: 'v,
     {

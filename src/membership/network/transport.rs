@@ -1,6 +1,11 @@
 //! The protocol stack of a member: TCP, the preface, encryption by the cluster's key, Noise, yamux; on top, Kademlia,
 //! and requests with answers.
 
+#![allow(
+    unreachable_code,
+    reason = "the derived behaviour passes on events of a type that has no values"
+)]
+
 use super::affiliation::Own;
 use super::in_process::InProcess;
 use super::keep_alive::KeepAlive;

@@ -49,7 +49,7 @@ impl Frames {
         Offset { encoded: self.encoded.len(), pieces: self.pieces.len(), bytes: self.len() }
     }
 
-    pub(super) fn slices(&self, from: Offset) -> SmallVec<[IoSlice<'_>; 16]> {
+    pub(super) fn slices(&self, from: Offset) -> SmallVec<IoSlice<'_>, 16> {
         let (mut slices, mut start) = (SmallVec::new(), from.encoded);
         for Piece { at, bytes } in &self.pieces[from.pieces..] {
             slices.extend([&self.encoded[start..*at], bytes].map(IoSlice::new));

@@ -20,7 +20,7 @@ const HEADER_BYTES: usize = 2;
 const TREE_BYTES: usize = (size_of::<Separator>() + size_of::<Leaf>()) * 3 / 2;
 
 /// No string of a leaf is below its separator. That of the first leaf is empty.
-type Separator = SmallVec<[u8; 24]>;
+type Separator = SmallVec<u8, 24>;
 
 fn shared_len(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()

@@ -31,7 +31,7 @@ struct Hold {
 #[derive(Default)]
 pub(super) struct Holds {
     /// In the order of their starts.
-    all: SmallVec<[Hold; 2]>,
+    all: SmallVec<Hold, 2>,
     /// So many ready bytes have all holds that they need.
     covered: usize,
 }

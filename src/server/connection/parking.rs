@@ -30,7 +30,7 @@ use std::sync::atomic::Ordering::Relaxed;
 const PARKED_MAX: usize = 256;
 const BYTES_MAX: usize = 4 * AHEAD_BYTES_MAX;
 
-type Slots = SmallVec<[u16; 4]>;
+type Slots = SmallVec<u16, 4>;
 
 /// Scripts of one client that follow each other, with the state that the last executed one has left.
 type Chain = Rc<Cell<Trial>>;

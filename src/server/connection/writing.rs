@@ -191,7 +191,7 @@ impl<S: Service> Connection<S> {
 
 /// Returns the first bytes of some slices.
 #[inline(never)]
-fn front<'a>(slices: &'a [IoSlice<'_>], mut bytes: usize) -> SmallVec<[IoSlice<'a>; 4]> {
+fn front<'a>(slices: &'a [IoSlice<'_>], mut bytes: usize) -> SmallVec<IoSlice<'a>, 4> {
     let parts = slices.iter().map_while(|slice| {
         let len = slice.len().min(bytes);
         bytes -= len;

@@ -188,7 +188,7 @@ impl Outbox {
     fn add_message(&self, channel: &[u8], message: &[u8]) -> Result<oneshot::Receiver<()>, Error> {
         let bytes = channel.len() + message.len() + MESSAGE_MEMORY;
         let add = |before| Some(before + bytes).filter(|&all| all <= MESSAGES_MAX);
-        self.ledger.bytes.fetch_update(Relaxed, Relaxed, add).map_err(|_| FULL)?;
+        self.ledger.bytes.try_update(Relaxed, Relaxed, add).map_err(|_| FULL)?;
         let (slot, (sender, settled)) = (Some(slot_of(channel)), oneshot::channel());
         let receipt = Receipt { bytes, slot, ledger: self.ledger.clone(), _awaited: sender };
         let (channel, text) = (channel.to_vec(), message.to_vec());

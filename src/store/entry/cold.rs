@@ -72,7 +72,7 @@ impl Entries {
     pub(in crate::store) fn encode_cold(
         &mut self,
         value: ColdRef<'_>,
-    ) -> SmallVec<[u8; OBJECT_ADDRESS_BYTES]> {
+    ) -> SmallVec<u8, OBJECT_ADDRESS_BYTES> {
         self.compressed.is_in_use = true;
         let (shares, number) = (&mut self.compressed.segments.shares, value.source.segment.number);
         if shares.len() <= number.into() {
@@ -80,7 +80,7 @@ impl Entries {
         }
         shares[usize::from(number)]
             .get_or_insert_with(|| Share { source: value.source.clone(), bytes: 0 });
-        let mut bytes = SmallVec::from_slice(&[COLD_MARK]);
+        let mut bytes = SmallVec::from(&[COLD_MARK]);
         bytes.extend(number.to_le_bytes());
         for word in [value.extent.offset, value.extent.len, value.shape.len as u32] {
             bytes.extend(word.to_le_bytes());

@@ -86,6 +86,7 @@ impl Feed {
         if let Some(tap) = self.tap(&mut shard) {
             tap.cursor = (!cursor.is_end()).then_some(cursor.position());
         }
+        self.store.waits.release(shard);
         self.unfinished &= !(u32::from(cursor.is_end()) << index);
         (keys, bytes)
     }

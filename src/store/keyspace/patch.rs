@@ -7,7 +7,7 @@ use crate::collections::{End, Hash, List, Set, Zset};
 use crate::store::Error;
 use smallvec::SmallVec;
 
-type Word = SmallVec<[u8; 24]>;
+type Word = SmallVec<u8, 24>;
 
 /// A part of a value. Collections must have their last encoding, so that no limits matter.
 pub(crate) enum Patch {

@@ -9,7 +9,7 @@ use crate::store::{Events, SHARDS, Store, databases, shard_index};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-type Readers = SmallVec<[Arc<dyn Recorder>; 3]>;
+type Readers = SmallVec<Arc<dyn Recorder>, 3>;
 
 /// A key outside the index.
 struct Lifted {

@@ -14,7 +14,7 @@ const REAPED_BYTES_MIN: usize = 64 * 1024;
 const PATCHED_BYTES_MIN: usize = 2048;
 const PATCH_BYTES_MAX: usize = 1 << 20;
 
-type Name = SmallVec<[u8; 48]>;
+type Name = SmallVec<u8, 48>;
 
 struct Original {
     hash: u64,
@@ -67,7 +67,7 @@ impl UndoLog {
         {
             let mut save = |patch: Patch| {
                 self.patch_bytes += size_of::<Patch>() + key.len() + patch.heap_bytes();
-                self.patches.push((db, Name::from_slice(key), patch));
+                self.patches.push((db, Name::from(key), patch));
             };
             if patches(&view, &mut save).is_some() {
                 return;
@@ -77,7 +77,7 @@ impl UndoLog {
             self.index.insert((hash, db), self.originals.len());
         }
         let value = outline.map(Stored::of);
-        self.originals.push(Original { hash, db, key: Name::from_slice(key), value });
+        self.originals.push(Original { hash, db, key: Name::from(key), value });
     }
 
     /// Restores the saved keys.

@@ -228,7 +228,7 @@ impl Keyspace<'_> {
             let is_shown = |key: &[u8]| shown.as_ref().is_none_or(|shown| shown.has(slot_of(key)));
             let drawn = self.with_shard(index, |_, shard| {
                 (0..DRAWS_MAX).find_map(|_| {
-                    let mut bucket: SmallVec<[u32; 16]> = SmallVec::new();
+                    let mut bucket: SmallVec<u32, 16> = SmallVec::new();
                     let number = |bound| fastrand::u32(..bound);
                     shard.index.visit_random(number, |handle| bucket.push(handle));
                     let handle = fastrand::choice(bucket)?;

@@ -40,7 +40,7 @@ impl Shard {
             return;
         }
         // The size of the cell changes, or the value moves.
-        let key = SmallVec::<[u8; COPIED]>::from_slice(self.entries.key(handle));
+        let key = SmallVec::<u8, COPIED>::from(self.entries.key(handle));
         let mut copy = SmallVec::new();
         let (upkeep, was_covered) = (self.next_upkeep(handle), self.is_covered(handle));
         let value = self.entries.to_input(handle, &mut copy);

@@ -356,7 +356,7 @@ impl Shard {
         now: u64,
         budget: &Budget,
     ) {
-        let key = SmallVec::<[u8; COPIED]>::from_slice(self.entries.key(handle));
+        let key = SmallVec::<u8, COPIED>::from(self.entries.key(handle));
         let (tag, expires_at) = (self.entries.meta(handle).tag(), self.entries.expires_at(handle));
         self.rewrite(hash, handle, Content { tag, key: &key, value, expires_at }, now, budget);
     }

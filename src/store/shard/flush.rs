@@ -156,7 +156,7 @@ impl Shard {
     fn free_dead_in(&mut self, buckets: usize, budget: &Budget) -> bool {
         let before = self.dead.keys;
         for _ in 0..buckets {
-            let mut handles: SmallVec<[u32; 32]> = SmallVec::new();
+            let mut handles: SmallVec<u32, 32> = SmallVec::new();
             let listed = self.dead.listed.filter(|&tag| self.tags.db(tag).is_none());
             let listed = listed.and_then(|tag| self.directory(tag)?.first().copied());
             let position = listed.unwrap_or(self.dead.position);

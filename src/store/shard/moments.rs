@@ -40,7 +40,7 @@ pub(in crate::store) enum Event {
 }
 
 /// The tag of a key, followed by its name.
-type Tagged = SmallVec<[u8; 32]>;
+type Tagged = SmallVec<u8, 32>;
 
 /// The part of a shard that the walk of a moment has not reached.
 pub(in crate::store) struct Unwalked {
@@ -132,8 +132,8 @@ impl Shard {
     }
 
     fn tagged(&self, handle: u32) -> Tagged {
-        let mut tagged = Tagged::from_slice(&[self.entries.meta(handle).tag()]);
-        tagged.extend_from_slice(self.entries.key(handle));
+        let mut tagged = Tagged::from(&[self.entries.meta(handle).tag()]);
+        tagged.extend_from_slice_copy(self.entries.key(handle));
         tagged
     }
 }

@@ -55,7 +55,7 @@ impl Replay {
         self.updates +=
             u64::from(found.is_none_or(|it| !matches!(it.full_name, "del" | "unlink" | "hdel")));
         let Some(found) = found else { return self.note_unknown(target, args) };
-        let words: SmallVec<[&[u8]; 8]> = args.from(0).collect();
+        let words: SmallVec<&[u8], 8> = args.from(0).collect();
         let Some(key) = found.row.keys.first(args) else {
             self.settle(target)?;
             return self

@@ -301,7 +301,7 @@ impl Target {
         let mut digits = itoa::Buffer::new();
         let head =
             [b"LARDER", &b"APPLY"[..], key, token.as_bytes(), digits.format(time).as_bytes()];
-        let request: SmallVec<[&[u8]; 16]> = head.into_iter().chain(args.iter().copied()).collect();
+        let request: SmallVec<&[u8], 16> = head.into_iter().chain(args.iter().copied()).collect();
         self.awaited += 1;
         self.wire.queue(&request)
     }

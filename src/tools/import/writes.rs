@@ -17,7 +17,7 @@ pub(super) struct Write {
     /// The command of the source; `None` for a value, or for its removal.
     pub(super) command: Option<&'static str>,
     pub(super) db: u64,
-    pub(super) key: SmallVec<[u8; 48]>,
+    pub(super) key: SmallVec<u8, 48>,
     /// The time at which it is executed.
     pub(super) time: u64,
     pub(super) body: Body,
@@ -49,7 +49,7 @@ impl Write {
             }
         };
         move |send| match body {
-            Body::Command(args) => send(&SmallVec::<[&[u8]; 8]>::from_iter(args.args().from(0))),
+            Body::Command(args) => send(&SmallVec::<&[u8], 8>::from_iter(args.args().from(0))),
             Body::Pieces(value, deadline, idle_s) => {
                 let [deadline, idle_s] = [deadline, idle_s].map(|it| it.to_string());
                 pieces(&key, value, &[b"LAST", deadline.as_bytes(), idle_s.as_bytes()], send)

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 /// What a command has made of the matches of its path.
 struct Results<T> {
     /// `None` for a match of another type than `wanted`.
-    all: SmallVec<[Option<T>; 1]>,
+    all: SmallVec<Option<T>, 1>,
     wanted: JsonType,
     is_legacy: bool,
 }
@@ -53,7 +53,7 @@ fn change_each<T>(
     let all = write.run(cx, args, |plan, root| {
         let matches = path.select(root, &mut plan.work)?;
         let fits = |found: &&Match<'_>| found.value.json_type() == wanted;
-        let fitting: SmallVec<[_; 2]> = matches.iter().filter(fits).collect();
+        let fitting: SmallVec<_, 2> = matches.iter().filter(fits).collect();
         let mut results = plan.change_each(root, &fitting, change)?.into_iter();
         Ok(matches.iter().map(|found| fits(&found).then(|| results.next())?).collect())
     })?;

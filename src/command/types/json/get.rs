@@ -112,7 +112,7 @@ impl Expansion {
 /// The arguments of JSON.GET.
 #[derive(Default)]
 struct Request<'a> {
-    paths: SmallVec<[&'a [u8]; 1]>,
+    paths: SmallVec<&'a [u8], 1>,
     layout: Layout<'a>,
     expansion: Option<Expansion>,
 }
