@@ -166,8 +166,6 @@ pub(crate) enum GroupRule {
     Confirm,
     /// A confirmation counts only for heartbeats that arrived before it began.
     Fresh,
-    /// A leader that restarts has to be elected again.
-    Elect,
     /// What a leader has requested counts only in its own term.
     Term,
     /// A table takes effect once a majority has stored it.

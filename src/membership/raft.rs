@@ -12,10 +12,10 @@
 //!
 //! - A voter that starts asks the others which progress of its log they know of. If its log is behind, the directory is
 //!   an outdated copy: the voter starts a new log with a new id, and the leader adds that as a voter.
-//! - A leader that restarts has to be elected again (`group/log.rs`).
+//! - A leader that restarts has to be elected again.
 //! - A confirmation or a committed table is valid only for the leader that requested it, in the same term. openraft
 //!   allows two leaders in one term, so [`Leadership`] includes the voter's id.
-//! - Confirming a leader waits for no disk (`group/allegiance.rs`).
+//! - Confirming a leader waits for no disk (`raft/allegiance.rs`).
 //! - A frame names the group and the voter that it is meant for, so it cannot reach a successor at the same address.
 
 mod allegiance;
@@ -43,7 +43,7 @@ use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, Voter, VoterId, 
 use anyhow::Result;
 use directory::{Opened, VoterDir};
 use log::Log;
-use openraft::metrics::RaftServerMetrics;
+use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use recall::Recall;
 use rpc::{Marks, RpcFactory, execute};
@@ -52,7 +52,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use types::{Call, LoggedVoters, Raft, Return, mark};
+use types::{Call, LoggedVoters, Metrics, Raft, Return, mark};
 
 /// Interval of the leader's heartbeats to voters.
 const HEARTBEAT_MS: u64 = 100;
@@ -108,7 +108,7 @@ struct Running {
     log: Log,
     tables: watch::Receiver<Arc<Table>>,
     metadata: watch::Receiver<Arc<Metadata>>,
-    metrics: watch::Receiver<RaftServerMetrics<VoterId, VoterAddress>>,
+    metrics: Metrics,
 }
 
 enum Phase {
@@ -214,8 +214,8 @@ impl Group {
     pub(super) fn voter(&self) -> Voter {
         let mark = match &self.phase {
             Phase::Running(running) => {
-                let last = running.raft.data_metrics().borrow().last_log;
-                mark(&running.metrics.borrow().vote, last.as_ref())
+                let last = running.raft.data_metrics().borrow_watched().last_log;
+                mark(&running.metrics.borrow_watched().vote, last.as_ref())
             }
             Phase::Recalling(recall) => recall.opened.mark,
             Phase::Idle | Phase::Opening | Phase::Failed(_) => Mark::default(),
@@ -276,12 +276,15 @@ impl Group {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
             max_in_snapshot_log_to_keep: KEPT,
             max_payload_entries: KEPT,
+            // Otherwise a former leader would call an election at its start, and depose its successor.
+            enable_leader_restore: Some(false),
             ..Config::default()
         };
         self.phase = Phase::Opening;
         self.spawn(async move {
             let Opened { log, machine, .. } = opened;
             let (tables, metadata) = (machine.tables(), machine.metadata());
+            drop(spawn(runtime::keep_time(tables.clone())));
             let raft = Raft::new(id, Arc::new(config), rpc, log.clone(), machine).await;
             let running = |raft: Raft| Running {
                 metrics: raft.server_metrics(),
@@ -396,7 +399,7 @@ impl Group {
     /// Called when the Raft node has stopped because the log cannot be written.
     fn stopped(&mut self) {
         let Phase::Running(running) = &self.phase else { return };
-        let state = running.raft.metrics().borrow().running_state.clone();
+        let state = running.raft.metrics().borrow_watched().running_state.clone();
         self.failed(state.err().map_or_else(|| "it stopped".to_owned(), |error| error.to_string()));
     }
 
@@ -469,9 +472,7 @@ impl Group {
 }
 
 /// Waits until the metrics change. Returns false if the Raft node has stopped.
-async fn changed(
-    metrics: Option<&mut watch::Receiver<RaftServerMetrics<VoterId, VoterAddress>>>,
-) -> bool {
+async fn changed(metrics: Option<&mut Metrics>) -> bool {
     match metrics {
         Some(metrics) => metrics.changed().await.is_ok(),
         None => std::future::pending().await,

@@ -14,11 +14,11 @@ pub(super) use {
 
 /// openraft's random numbers.
 #[cfg(not(test))]
-pub(super) type Rng = <openraft::TokioRuntime as openraft::AsyncRuntime>::ThreadLocalRng;
+pub(super) type Rng = <openraft_rt_tokio::TokioRuntime as openraft::AsyncRuntime>::ThreadLocalRng;
 
 #[cfg(not(test))]
 pub(super) fn rng() -> Rng {
-    <openraft::TokioRuntime as openraft::AsyncRuntime>::thread_rng()
+    <openraft_rt_tokio::TokioRuntime as openraft::AsyncRuntime>::thread_rng()
 }
 
 /// Returns the time of timers.

@@ -9,6 +9,7 @@ use crate::cluster::{GroupRule, VoterId, holds, now_ms};
 use crate::membership::tasks::timeout;
 use libp2p::futures::StreamExt;
 use libp2p::futures::stream::FuturesUnordered;
+use openraft::async_runtime::WatchReceiver;
 use std::collections::BTreeSet;
 
 /// A follower starts no election for this long after its leader has asked. The leader asks for each heartbeat.
@@ -44,7 +45,7 @@ impl Group {
         let (own, mut sets, mut is_stuck) = (self.directory.id(), VoterSets::new(), false);
         if let Phase::Running(running) = &self.phase {
             // The log may be one change of the voters ahead. Majorities before and after one change overlap.
-            sets = voters(running.metrics.borrow().membership_config.membership());
+            sets = voters(running.metrics.borrow_watched().membership_config.membership());
             is_stuck = running.log.writing_for_ms(now_ms()) >= STUCK_MS;
         }
         let leads = self.leading() == Some(leader) && self.follows(leader);

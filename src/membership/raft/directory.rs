@@ -1,16 +1,16 @@
 //! A voter's files, in the directory `group` of its `--data-dir`.
 
-use super::log::{Log, forget_leading};
+use super::log::Log;
 use super::machine::Machine;
-use super::types::{Entry, LogId, Proposal, VoterAddress, VoterSets, mark, voters};
+use super::types::{Entry, LogId, NO_LEADER, Proposal, VoterAddress, VoterSets, mark, voters};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, VoterId, holds};
 use crate::feature::Feature;
 use crate::filesystem::sync_directory;
 use crate::membership::disk::{self, DataDir};
 use anyhow::{Context, Result, bail};
-use openraft::entry::RaftPayload;
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
+use openraft::entry::RaftEntry;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -134,7 +134,6 @@ impl VoterDir {
         table: &Table,
         metadata: &Metadata,
     ) -> Result<()> {
-        let first = CommittedLeaderId::new(0, 0);
         let voters = BTreeMap::from([(self.id(), endpoint)]);
         let membership = openraft::Membership::from(voters);
         let patch = metadata
@@ -142,9 +141,9 @@ impl VoterDir {
             .supports(Feature::Metadata)
             .then(|| Box::new(metadata.patch_since(&Metadata::default())));
         let proposal =
-            Proposal { leader: first, expected: 0, update: table.update_since(0), patch };
+            Proposal { leader: NO_LEADER, expected: 0, update: table.update_since(0), patch };
         let payloads = [EntryPayload::Membership(membership), EntryPayload::Normal(proposal)];
-        let entry = |(index, payload)| Entry { log_id: LogId::new(first, index), payload };
+        let entry = |(index, payload)| Entry { log_id: LogId::new(NO_LEADER, index), payload };
         Log::create(&self.path.join(LOG), (0..).zip(payloads).map(entry).collect())?;
         self.enter(random())
     }
@@ -155,7 +154,6 @@ impl VoterDir {
         let machine = Machine::open(&self.path.join(SNAPSHOT))?;
         let log = Log::open(&self.path.join(LOG), machine.snapshots())?;
         let (vote, last) = log.end();
-        forget_leading(&log, self.id());
         let entries = log.entries();
         let is_whole = has_no_gap(machine.snapshots().last(), &entries);
         if !is_whole {
@@ -166,8 +164,8 @@ impl VoterDir {
             );
         }
         let last_in_log = entries.iter().rev().find_map(|entry| entry.get_membership());
-        let membership = last_in_log.unwrap_or(machine.membership().membership());
-        let voters = voters(membership);
+        let membership = last_in_log.unwrap_or_else(|| machine.membership().membership().clone());
+        let voters = voters(&membership);
         let cluster = machine.cluster_after(log.committed());
         Ok(Opened { mark: mark(&vote, last.as_ref()), is_whole, cluster, voters, log, machine })
     }
@@ -281,7 +279,7 @@ pub(in crate::membership) fn stored(data: &Path) -> Option<Stored> {
     let Opened { log, machine, mark, .. } = directory.read().ok()?;
     let entries = log.entries();
     let last = entries.iter().rev().find_map(|entry| entry.get_membership());
-    let membership = last.unwrap_or(machine.membership().membership());
+    let membership = last.unwrap_or_else(|| machine.membership().membership().clone());
     let epoch = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(proposal) => Some(proposal.update.epoch()),
         _ => None,
@@ -295,13 +293,13 @@ pub(in crate::membership) fn stored(data: &Path) -> Option<Stored> {
 mod tests {
     use super::*;
     use crate::cluster::simulate_ms;
-    use crate::membership::raft::Group;
+    use crate::membership::raft::{Group, Leadership};
 
     #[test]
     fn a_log_without_the_snapshot_before_its_entries_is_replaced() {
         let member = NodeId([1; 20]);
         let entry = |index| Entry {
-            log_id: LogId::new(CommittedLeaderId::new(1, 1), index),
+            log_id: LogId::new(Leadership { term: 1, node_id: 1 }, index),
             payload: EntryPayload::Blank,
         };
         for (indexes, is_whole) in [(vec![0, 1], true), (vec![10], false), (vec![0, 1, 10], false)]

@@ -1,14 +1,15 @@
 //! The leader's part of [`Group`].
 
-use super::types::{Call, Leadership, LogId, Proposal, Raft, VoterAddress};
+use super::types::{Call, Leadership, Proposal, Raft, VoterAddress};
 use super::{ANSWER, Event, Group, Phase, Running, TaskEvent};
 use crate::cluster::metadata::{Metadata, Patch};
 use crate::cluster::{
     Epoch, GroupRule, NodeId, RaftMember, Table, Update, VoterId, VotersChange, holds,
 };
 use crate::membership::tasks::{sleep, timeout};
-use openraft::error::{CheckIsLeaderError, RaftError};
-use openraft::{ChangeMembers, ServerState};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, ForwardReason, LinearizableReadError, RaftError};
+use openraft::{ChangeMembers, ReadPolicy, ServerState};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
@@ -25,7 +26,7 @@ impl Group {
     /// Returns the leadership of this coordinator, if it is the leader.
     pub(in crate::membership) fn leading(&self) -> Option<Leadership> {
         let Phase::Running(running) = &self.phase else { return None };
-        let metrics = running.metrics.borrow();
+        let metrics = running.metrics.borrow_watched();
         let leader = *metrics.vote.leader_id();
         let is_own = metrics.vote.is_committed() && leader.node_id == self.directory.id();
         (is_own && metrics.state == ServerState::Leader).then_some(leader)
@@ -82,13 +83,12 @@ impl Group {
         let Phase::Running(Running { raft, .. }) = &self.phase else { return };
         let raft = raft.clone();
         self.spawn(async move {
-            let written = raft.client_write(Proposal { leader, expected, update, patch: None });
+            let written = write(&raft, Proposal { leader, expected, update, patch: None });
             if !holds(GroupRule::Majority) {
                 drop(timeout(Duration::from_millis(1), written).await);
                 return Some(TaskEvent::Forward(Event::Written(leader, true)));
             }
-            let written = written.await;
-            Some(TaskEvent::Forward(Event::Written(leader, written.ok()?.data)))
+            Some(TaskEvent::Forward(Event::Written(leader, written.await?)))
         });
     }
 
@@ -98,15 +98,8 @@ impl Group {
         // No table follows from this update.
         let update = Table::default().update_since(0);
         self.spawn(async move {
-            let written = raft
-                .client_write(Proposal {
-                    leader,
-                    expected: 0,
-                    update,
-                    patch: Some(Box::new(patch)),
-                })
-                .await;
-            Some(TaskEvent::Forward(Event::Patched(leader, written.ok()?.data)))
+            let proposal = Proposal { leader, expected: 0, update, patch: Some(Box::new(patch)) };
+            Some(TaskEvent::Forward(Event::Patched(leader, write(&raft, proposal).await?)))
         });
     }
 
@@ -129,7 +122,7 @@ impl Group {
     /// Returns the current voters and learners, or `None` if the Raft node does not run.
     pub(in crate::membership) fn raft_members(&self) -> Option<Vec<RaftMember>> {
         let Phase::Running(running) = &self.phase else { return None };
-        let metrics = running.raft.metrics().borrow().clone();
+        let metrics = running.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<VoterId> = membership.voter_ids().collect();
         let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
@@ -153,7 +146,7 @@ impl Group {
     /// this voter, which a leader never does, returns the way back.
     pub(in crate::membership) fn unfinished(&self) -> Option<VotersChange> {
         let Phase::Running(running) = &self.phase else { return None };
-        let metrics = running.metrics.borrow();
+        let metrics = running.metrics.borrow_watched();
         let sets = metrics.membership_config.membership().get_joint_config();
         let [old, new] = &sets[..] else { return None };
         let next = if new.contains(&self.directory.id()) { new } else { old };
@@ -191,7 +184,7 @@ impl Group {
     /// Returns whether this coordinator is the only voter.
     pub(in crate::membership) fn is_only_voter(&self) -> bool {
         let Phase::Running(running) = &self.phase else { return false };
-        let metrics = running.metrics.borrow();
+        let metrics = running.metrics.borrow_watched();
         metrics.membership_config.voter_ids().eq([self.directory.id()])
     }
 
@@ -213,16 +206,31 @@ impl Group {
     }
 }
 
+/// Returns whether a proposal was applied, or `None` if this voter is no longer the leader, or has stopped.
+async fn write(raft: &Raft, proposal: Proposal) -> Option<bool> {
+    loop {
+        match raft.client_write(proposal.clone()).await {
+            // openraft appends nothing while the voters have been silent for an election timeout. The leader remains in
+            // office, and would wait for the result forever.
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal)))
+                if refusal.reason == ForwardReason::LeaseExpired =>
+            {
+                sleep(AGAIN).await
+            }
+            written => return Some(written.ok()?.data),
+        }
+    }
+}
+
 /// Returns whether this voter is still `leader` and has all committed entries, or `None` if it is no longer the leader,
 /// or has stopped.
 async fn confirm(raft: &Raft, leader: Leadership) -> Option<bool> {
-    match timeout(ANSWER, raft.ensure_linearizable()).await {
+    match timeout(ANSWER, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await {
         // After another election, the leadership differs.
         Ok(Ok(last)) => {
-            let is_same = |last: LogId| last.leader_id == leader || !holds(GroupRule::Term);
-            last.is_some_and(is_same).then_some(true)
+            (*last.committed_leader_id() == leader || !holds(GroupRule::Term)).then_some(true)
         }
-        Ok(Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(_)))) => None,
+        Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_)))) => None,
         Ok(Err(RaftError::Fatal(_))) => None,
         Ok(Err(RaftError::APIError(_))) | Err(_) => Some(false),
     }

@@ -7,18 +7,18 @@
 //! before doing so.
 
 use super::machine::Snapshots;
-use super::types::{BATCH_BYTES, Entry, Leadership, LogId, StorageError, Tables, Vote, weight};
-use crate::cluster::{GroupRule, VoterId, holds, now_ms};
+use super::types::{BATCH_BYTES, Entry, Leadership, LogId, NO_LEADER, Tables, Vote, weight};
+use crate::cluster::{GroupRule, holds, now_ms};
 use crate::filesystem::reserve;
 use crate::membership::{disk, tasks};
 use anyhow::{Context, Result, bail};
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{LogState, OptionalSend, RaftLogReader, StorageIOError};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::fs::{File, OpenOptions};
-use std::io::Write;
+use std::io::{self, Write};
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -100,7 +100,7 @@ impl Content {
     }
 }
 
-fn line(record: &Record) -> std::io::Result<Vec<u8>> {
+fn line(record: &Record) -> io::Result<Vec<u8>> {
     let text = serde_json::to_vec(record)?;
     let mut line = format!("{:08x} ", CHECKSUM.checksum(&text)).into_bytes();
     line.extend(text);
@@ -108,7 +108,7 @@ fn line(record: &Record) -> std::io::Result<Vec<u8>> {
     Ok(line)
 }
 
-fn lines(records: impl IntoIterator<Item = Record>) -> std::io::Result<Vec<u8>> {
+fn lines(records: impl IntoIterator<Item = Record>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     for record in records {
         bytes.extend(line(&record)?);
@@ -135,7 +135,7 @@ struct Sink {
 
 impl Sink {
     /// Opens the file and cuts it to this length.
-    fn open(path: &Path, length: u64) -> std::io::Result<Self> {
+    fn open(path: &Path, length: u64) -> io::Result<Self> {
         let file = OpenOptions::new().append(true).open(path)?;
         file.set_len(length)?;
         file.sync_all()?;
@@ -143,13 +143,13 @@ impl Sink {
     }
 
     /// Adds a record to the next write. It is lost if the process ends before.
-    fn add_later(&mut self, record: &Record) -> std::io::Result<()> {
+    fn add_later(&mut self, record: &Record) -> io::Result<()> {
         self.later.extend(line(record)?);
         Ok(())
     }
 
     /// Writes lines and syncs them.
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<()> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let (bytes, start) = ([&self.later, bytes].concat(), Instant::now());
         let done = self.file.write_all(&bytes).and_then(|()| self.file.sync_data());
         if start.elapsed() >= SLOW {
@@ -236,12 +236,12 @@ impl Log {
     /// Returns the last vote and the id of the last entry.
     pub(super) fn end(&self) -> (Vote, Option<LogId>) {
         let content = lock(&self.content);
-        (content.vote.unwrap_or_default(), content.last())
+        (content.vote.unwrap_or(Vote { leader_id: NO_LEADER, committed: false }), content.last())
     }
 
     /// Returns for whom the last vote on disk is.
     pub(super) fn leader(&self) -> Leadership {
-        *lock(&self.content).vote.unwrap_or_default().leader_id()
+        lock(&self.content).vote.map_or(NO_LEADER, |vote| vote.leader_id)
     }
 
     /// Returns how long the current write has lasted; 0 if there is none.
@@ -267,7 +267,7 @@ impl Log {
     }
 
     /// Writes records and syncs them, then applies them to the content.
-    async fn write(&self, records: Vec<Record>) -> std::io::Result<()> {
+    async fn write(&self, records: Vec<Record>) -> io::Result<()> {
         let (sink, content) = (self.sink.clone(), self.content.clone());
         if !holds(GroupRule::Disk) {
             records.into_iter().for_each(|record| lock(&content).add(record));
@@ -303,7 +303,7 @@ impl Log {
     }
 
     /// Rewrites the file without records that are no longer needed.
-    async fn shorten(&self) -> std::io::Result<()> {
+    async fn shorten(&self) -> io::Result<()> {
         let log = self.clone();
         let write = move || {
             let bytes = lines(lock(&log.content).records())?;
@@ -322,20 +322,20 @@ impl Log {
 }
 
 impl RaftLogReader<Tables> for Log {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(lock(&self.content).vote)
+    }
+
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         let content = lock(&self.content);
         Ok(content.entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 
     /// Returns the entries for one request to another voter: at least one.
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, StorageError> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let (content, mut bytes) = (lock(&self.content), 0);
         let entries = content.entries.range(start..end).take_while(|&(&index, entry)| {
             bytes += weight(entry);
@@ -348,7 +348,7 @@ impl RaftLogReader<Tables> for Log {
 impl RaftLogStorage<Tables> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Tables>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Tables>> {
         let content = lock(&self.content);
         Ok(LogState { last_purged_log_id: content.purged, last_log_id: content.last() })
     }
@@ -357,88 +357,64 @@ impl RaftLogStorage<Tables> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let began_ms = now_ms();
         lock(&self.pace).election_end_ms = u64::MAX;
-        let mut done = self.write(vec![Record::Vote(*vote)]).await;
+        let done = self.write(vec![Record::Vote(*vote)]).await;
         // A write that has hung says nothing about the next ones.
         let took_ms = now_ms().saturating_sub(began_ms).min(SYNC_MAX_MS);
         lock(&self.pace).election_end_ms = now_ms() + ELECTION_SYNCS * took_ms;
         // Without a majority, no entry is added and no snapshot made, but each election adds a vote.
-        if done.is_ok() && self.is_too_long() {
-            done = self.shorten().await;
-        }
-        done.map_err(|error| StorageIOError::write_vote(&error).into())
+        if done.is_ok() && self.is_too_long() { self.shorten().await } else { done }
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(lock(&self.content).vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        // A voter that restarts learns it from the next leader, and is none itself before: see `forget_leading`.
+        // A voter that restarts learns it from the next leader, and must be elected again to lead itself.
         lock(&self.content).add(Record::Commit(committed));
-        let done = lock(&self.sink).add_later(&Record::Commit(committed));
-        done.map_err(|error| StorageIOError::write_logs(&error).into())
+        lock(&self.sink).add_later(&Record::Commit(committed))
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(lock(&self.content).committed)
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        flushed: LogFlushed<Tables>,
-    ) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Tables>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let records = entries.into_iter().map(Record::Entry).collect();
-        flushed.log_io_completed(self.write(records).await);
+        flushed.io_completed(self.write(records).await);
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId) -> Result<(), StorageError> {
-        let done = self.write(vec![Record::Truncate(from.index)]).await;
-        done.map_err(|error| StorageIOError::write_logs(&error).into())
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.write(vec![Record::Truncate(last.map_or(0, |last| last.index + 1))]).await
     }
 
-    async fn purge(&mut self, last: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, last: LogId) -> io::Result<()> {
         lock(&self.content).add(Record::Purge(last));
         // openraft does not wait until a snapshot from another voter is on disk. If the process ends before that, the
         // entries are still needed. The next call removes them.
         if self.snapshots.last() < Some(last) {
             return Ok(());
         }
-        let done = if self.is_too_long() {
+        if self.is_too_long() {
             self.shorten().await
         } else {
             lock(&self.sink).add_later(&Record::Purge(last))
-        };
-        done.map_err(|error| StorageIOError::write_logs(&error).into())
-    }
-}
-
-/// Makes a voter start as a follower even if it was the leader. openraft would let it resume its term before it has
-/// applied all committed entries.
-pub(super) fn forget_leading(log: &Log, own: VoterId) {
-    let mut content = lock(&log.content);
-    let is_own = |vote: &&mut Vote| vote.leader_id().node_id == own && holds(GroupRule::Elect);
-    if let Some(vote) = content.vote.as_mut().filter(is_own) {
-        vote.committed = false;
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use openraft::EntryPayload;
 
     fn id(index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(1, 1), index)
+        LogId::new(Leadership { term: 1, node_id: 1 }, index)
     }
 
     fn entry(index: u64) -> Entry {
@@ -459,7 +435,7 @@ mod tests {
         log.save_vote(&Vote::new_committed(3, 7)).await.unwrap();
         log.write((4..9).map(|index| Record::Entry(entry(index))).collect()).await.unwrap();
         log.save_committed(Some(id(5))).await.unwrap();
-        log.truncate(id(7)).await.unwrap();
+        log.truncate_after(Some(id(6))).await.unwrap();
         let check = async |log: &mut Log, first| {
             assert_eq!(indexes(log), Vec::from_iter(first..7));
             assert_eq!(log.end(), (Vote::new_committed(3, 7), Some(id(6))));
@@ -473,8 +449,6 @@ mod tests {
         let mut log = open().unwrap();
         check(&mut log, 4).await;
         assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(id(3)));
-        forget_leading(&log, 7);
-        assert!(!log.end().0.is_committed());
         log.write(vec![Record::Entry(entry(7))]).await.unwrap();
         assert_eq!(indexes(&open().unwrap()), [4, 5, 6, 7]);
     }

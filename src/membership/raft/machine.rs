@@ -1,13 +1,15 @@
 //! The state machine: the last committed table and metadata, and their snapshots.
 
-use super::types::{Entry, LogId, Membership, Meta, StorageError, Tables};
+use super::types::{Entry, LogId, Membership, Meta, Snapshot, Tables};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, GroupRule, Table, holds};
 use crate::membership::{disk, tasks};
 use anyhow::Result;
-use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError};
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
@@ -92,13 +94,13 @@ impl Snapshots {
     }
 
     /// Stores a snapshot, unless there is a later one.
-    async fn keep(&self, new: Stored) -> std::io::Result<()> {
+    async fn keep(&self, new: Stored) -> io::Result<()> {
         let _turn = self.writing.lock().await;
         if self.last() > new.meta.last_log_id {
             return Ok(());
         }
         let (path, bytes) = (self.path.clone(), disk::format::encode(&new)?);
-        let write = move || disk::replace(&path, &bytes).map_err(std::io::Error::other);
+        let write = move || disk::replace(&path, &bytes).map_err(io::Error::other);
         tasks::blocking(write).await?;
         *self.stored() = Some(new);
         Ok(())
@@ -106,7 +108,7 @@ impl Snapshots {
 }
 
 /// A voter's state machine.
-pub(super) struct Machine {
+pub(in crate::membership) struct Machine {
     state: State,
     snapshots: Snapshots,
     /// Publishes the last committed table.
@@ -171,84 +173,83 @@ impl Machine {
 }
 
 impl RaftStateMachine<Tables> for Machine {
+    type SnapshotData = (Table, Metadata);
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
         Ok((self.state.last, self.state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<bool>, StorageError>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Tables>>> + Unpin + OptionalSend,
     {
-        let done = entries.into_iter().map(|entry| self.state.apply(entry)).collect();
-        self.publish();
-        Ok(done)
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let is_applied = self.state.apply(entry);
+            // Whoever gets the answer reads the table at once.
+            self.publish();
+            if let Some(responder) = responder {
+                responder.send(is_applied);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         Builder { state: self.state.clone(), snapshots: self.snapshots() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<(Table, Metadata)>, StorageError> {
-        Ok(Box::default())
-    }
-
     async fn install_snapshot(
         &mut self,
         meta: &Meta,
-        content: Box<(Table, Metadata)>,
-    ) -> Result<(), StorageError> {
-        let (table, metadata) = *content;
+        (table, metadata): (Table, Metadata),
+    ) -> io::Result<()> {
         let stored =
             Stored { meta: meta.clone(), table: table.clone(), metadata: metadata.clone() };
-        let kept = self.snapshots.keep(stored).await;
-        kept.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
+        self.snapshots.keep(stored).await?;
         let (last, membership) = (meta.last_log_id, meta.last_membership.clone());
         self.state = State { last, membership, table, metadata: Arc::new(metadata) };
         self.publish();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Tables>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.snapshots.stored().as_ref().map(|stored| Snapshot {
             meta: stored.meta.clone(),
-            snapshot: Box::new((stored.table.clone(), stored.metadata.clone())),
+            snapshot: (stored.table.clone(), stored.metadata.clone()),
         }))
     }
 }
 
 /// Builds a snapshot of the state at the time of the request.
-pub(super) struct Builder {
+pub(in crate::membership) struct Builder {
     state: State,
     snapshots: Snapshots,
 }
 
 impl RaftSnapshotBuilder<Tables> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Tables>, StorageError> {
+    type SnapshotData = (Table, Metadata);
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let State { last, membership, table, metadata } = self.state.clone();
         let metadata = Arc::unwrap_or_clone(metadata);
-        let snapshot_id = last.map_or_else(String::new, |last| last.to_string());
-        let meta = Meta { last_log_id: last, last_membership: membership, snapshot_id };
-        let kept = self
-            .snapshots
+        let meta = Meta { last_log_id: last, last_membership: membership };
+        self.snapshots
             .keep(Stored { meta: meta.clone(), table: table.clone(), metadata: metadata.clone() })
-            .await;
-        kept.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), &error))?;
-        Ok(Snapshot { meta, snapshot: Box::new((table, metadata)) })
+            .await?;
+        Ok(Snapshot { meta, snapshot: (table, metadata) })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::raft::types::Proposal;
-    use openraft::CommittedLeaderId;
+    use crate::membership::raft::types::{Leadership, Proposal};
 
     fn proposal(index: u64, proposer: u64, last: &Table, epoch: u64) -> Entry {
         let next = Table { epoch, ..last.clone() };
-        let (leader, of) = (CommittedLeaderId::new(proposer, 1), CommittedLeaderId::new(2, 1));
+        let (leader, of) =
+            (Leadership { term: proposer, node_id: 1 }, Leadership { term: 2, node_id: 1 });
         let update = next.update_since(last.epoch);
         let proposal = Proposal { leader, expected: last.epoch, update, patch: None };
         Entry { log_id: LogId::new(of, index), payload: EntryPayload::Normal(proposal) }
@@ -267,14 +268,16 @@ mod tests {
             proposal(2, 2, &none, 6),
             proposal(3, 2, &first, 9),
         ];
-        assert_eq!(machine.apply(entries).await.unwrap(), [false, true, false, true]);
+        let mut state = State::default();
+        assert_eq!(entries.clone().map(|it| state.apply(it)), [false, true, false, true]);
+        machine.apply(futures_util::stream::iter(entries.map(|it| Ok((it, None))))).await.unwrap();
         assert_eq!(machine.tables().borrow().epoch, 9);
         machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
         let mut again = Machine::open(&path).unwrap();
         assert_eq!(again.tables().borrow().epoch, 9);
         let last = again.applied_state().await.unwrap().0.unwrap();
         assert_eq!(last.index, 3);
-        let (table, _) = *again.get_current_snapshot().await.unwrap().unwrap().snapshot;
+        let (table, _) = again.get_current_snapshot().await.unwrap().unwrap().snapshot;
         assert_eq!(table.epoch, 9);
     }
 }

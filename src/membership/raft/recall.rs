@@ -9,6 +9,7 @@ use super::types::{Call, LoggedVoters, Return, VoterSets, voters};
 use super::{ANSWER, Group, Phase, TaskEvent};
 use crate::cluster::{GroupRule, Mark, NodeId, VoterId, holds, now_ms};
 use crate::membership::tasks::timeout;
+use openraft::async_runtime::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// When a majority has confirmed the log, the others still get this time to object, because a single voter may know of
@@ -138,7 +139,7 @@ impl Group {
     pub(super) fn logged_voters(&self) -> Option<LoggedVoters> {
         let voters = match &self.phase {
             Phase::Running(running) => {
-                voters(running.metrics.borrow().membership_config.membership())
+                voters(running.metrics.borrow_watched().membership_config.membership())
             }
             Phase::Recalling(recall) => recall.opened.voters.clone(),
             Phase::Idle | Phase::Opening | Phase::Failed(_) => return None,

@@ -2,29 +2,34 @@
 //! members, and the requests of others.
 
 use super::types::{
-    BATCH_BYTES, Call, LogId, Raft, Return, Tables, Vote, VoterAddress, mark, weight,
+    Appended, BATCH_BYTES, Call, LogId, Raft, Return, Snapshot, Tables, Vote, VoterAddress, mark,
+    weight,
 };
 use super::{ANSWER, Frame, TaskEvent};
-use crate::cluster::{Mark, NodeId, VoterId};
+use crate::cluster::metadata::Metadata;
+use crate::cluster::{Mark, NodeId, Table, VoterId};
 use crate::feature::Feature;
-use crate::membership::tasks::{now, timeout};
-use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
+use crate::membership::tasks::timeout;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
+use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{OptionalSend, Snapshot};
+use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::Instant;
+
+type Unreachable = openraft::errors::Unreachable<Tables>;
 
 /// Pause after a voter could not be reached.
 const BACKOFF: Duration = Duration::from_millis(100);
 /// Timeout for sending and storing a snapshot, or a large entry.
 const SNAPSHOT: Duration = Duration::from_secs(5);
+/// Timeout for a vote, which may wait for a slow disk.
+const VOTE: Duration = Duration::from_secs(8);
 
 /// The known progress of other voters' logs.
 #[derive(Clone, Default)]
@@ -58,7 +63,7 @@ pub(super) struct RpcFactory {
 
 impl RpcFactory {
     pub(super) fn to(&self, voter: VoterId, member: NodeId) -> RpcClient {
-        RpcClient { lines: self.clone(), voter, member, large: None }
+        RpcClient { lines: self.clone(), voter, member }
     }
 }
 
@@ -75,85 +80,24 @@ pub(super) struct RpcClient {
     lines: RpcFactory,
     voter: VoterId,
     member: NodeId,
-    large: Option<Large>,
-}
-
-/// A large entry on its way. openraft gives up a request after one heartbeat, and makes it again. If it were sent again
-/// each time, a slow network or disk would never get it through.
-struct Large {
-    vote: Vote,
-    id: LogId,
-    since: Instant,
-    /// `None` once the voter has stored it.
-    answer: Option<oneshot::Receiver<String>>,
 }
 
 fn unreachable(reason: &str) -> Unreachable {
-    Unreachable::new(&std::io::Error::other(reason))
-}
-
-async fn receive(answer: &mut oneshot::Receiver<String>) -> Result<Return, Unreachable> {
-    let text = answer.await.map_err(|_| unreachable("the voter is not connected"))?;
-    // The answer is empty if the voter is not ready, or has another id by now.
-    serde_json::from_str(&text).map_err(|error| Unreachable::new(&error))
+    Unreachable::from_string(reason)
 }
 
 impl RpcClient {
     /// Sends a request and waits for the answer, without a timeout of its own.
     pub(super) async fn ask(&self, call: &Call) -> Result<Return, Unreachable> {
-        receive(&mut self.send(call).await?).await
-    }
-
-    async fn send(&self, call: &Call) -> Result<oneshot::Receiver<String>, Unreachable> {
         let text = serde_json::to_string(call).map_err(|error| Unreachable::new(&error))?;
         let RpcFactory { own, group, ref task_events, .. } = self.lines;
         let frame = Frame { number: 0, group, from: own, to: self.voter, text };
         let (answer, answered) = oneshot::channel();
         let asked = task_events.send(TaskEvent::Ask(self.member, frame, answer)).await;
-        asked.map(|()| answered).map_err(|_| unreachable("this coordinator stops"))
-    }
-
-    /// Sends a request whose only entry is large, unless an earlier call has. It may be cancelled at any time.
-    async fn append_large(
-        &mut self,
-        request: AppendEntriesRequest<Tables>,
-        id: LogId,
-    ) -> Result<Return, Unreachable> {
-        let AppendEntriesRequest { vote, leader_commit, .. } = request;
-        self.large.take_if(|large| {
-            (large.vote, large.id) != (vote, id) || now() > large.since + SNAPSHOT
-        });
-        if self.large.is_none() {
-            let answer = Some(self.send(&Call::Append(request)).await?);
-            self.large = Some(Large { vote, id, since: now(), answer });
-        }
-        if let Some(large) = &mut self.large
-            && let Some(answer) = &mut large.answer
-        {
-            match receive(answer).await {
-                Ok(Return::Append(AppendEntriesResponse::Success)) => large.answer = None,
-                other => {
-                    self.large = None;
-                    return other;
-                }
-            }
-        }
-        // openraft takes an answer as proof that the voter followed this leader when it asked, so it gets a fresh one.
-        let after = AppendEntriesRequest {
-            vote,
-            prev_log_id: Some(id),
-            entries: Vec::new(),
-            leader_commit,
-        };
-        let answer = self.ask(&Call::Append(after)).await?;
-        self.large = None;
-        match answer {
-            // That would be about another entry than openraft takes it for.
-            Return::Append(AppendEntriesResponse::Conflict) => {
-                Err(unreachable("the voter has lost an entry"))
-            }
-            answer => Ok(answer),
-        }
+        asked.map_err(|_| unreachable("this coordinator stops"))?;
+        let text = answered.await.map_err(|_| unreachable("the voter is not connected"))?;
+        // The answer is empty if the voter is not ready, or has another id by now.
+        serde_json::from_str(&text).map_err(|error| Unreachable::new(&error))
     }
 
     fn note(&self, vote: &Vote, last: Option<&LogId>) {
@@ -161,27 +105,35 @@ impl RpcClient {
     }
 }
 
-type RpcError = RPCError<VoterId, VoterAddress, RaftError<VoterId>>;
+/// Awaits an answer for a limited time. openraft itself gives up no request.
+async fn within(
+    limit: Duration,
+    answer: impl Future<Output = Result<Return, Unreachable>>,
+) -> Result<Return, Unreachable> {
+    timeout(limit, answer).await.map_err(|_| unreachable("the voter has not answered in time"))?
+}
 
-impl RaftNetwork<Tables> for RpcClient {
+impl RaftNetworkV2<Tables> for RpcClient {
+    type SnapshotData = (Table, Metadata);
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Tables>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<VoterId>, RpcError> {
-        let (vote, last) = (request.vote, request.entries.last().map(|entry| entry.log_id));
-        let last = last.or(request.prev_log_id);
-        let is_large = matches!(&request.entries[..], [entry] if weight(entry) > BATCH_BYTES);
-        let answer = match last.filter(|_| is_large) {
-            Some(id) => self.append_large(request, id).await,
-            None => self.ask(&Call::Append(request)).await,
-        };
-        match answer? {
-            Return::Append(answer) => {
-                if answer.is_success() {
-                    self.note(&vote, last.as_ref());
-                }
-                Ok(answer)
+    ) -> Result<AppendResult<Tables>, RPCError<Tables>> {
+        let (vote, previous, last) = (request.vote, request.prev_log_id, request.last_log_id());
+        let is_large = request.entries.iter().any(|entry| weight(entry) > BATCH_BYTES);
+        let limit = if is_large { SNAPSHOT } else { ANSWER };
+        match (within(limit, self.ask(&Call::Append(request))).await?, previous) {
+            (Return::Append(Appended::Success), _) => {
+                self.note(&vote, last.as_ref());
+                Ok(Ok(last))
+            }
+            (Return::Append(Appended::Conflict), Some(log_id)) => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            (Return::Append(Appended::HigherVote(vote)), _) => {
+                Ok(Err(AppendError::HigherVote(vote)))
             }
             _ => Err(unreachable("the reply has the wrong type").into()),
         }
@@ -189,17 +141,19 @@ impl RaftNetwork<Tables> for RpcClient {
 
     async fn vote(
         &mut self,
-        request: VoteRequest<VoterId>,
+        request: VoteRequest<Tables>,
         _: RPCOption,
-    ) -> Result<VoteResponse<VoterId>, RpcError> {
+    ) -> Result<VoteResponse<Tables>, RPCError<Tables>> {
         // A slow disk takes longer for a vote than the network waits for an answer. A vote is stored only once.
         let call = Call::Vote(request);
-        let answer = loop {
-            if let Ok(answer) = timeout(ANSWER, self.ask(&call)).await {
-                break answer;
+        let answer = async {
+            loop {
+                if let Ok(answer) = timeout(ANSWER, self.ask(&call)).await {
+                    break answer;
+                }
             }
         };
-        match answer? {
+        match within(VOTE, answer).await? {
             Return::Vote(answer) => {
                 self.note(&answer.vote, answer.last_log_id.as_ref());
                 Ok(answer)
@@ -211,22 +165,22 @@ impl RaftNetwork<Tables> for RpcClient {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<Tables>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<VoterId>, StreamingError<Tables, Fatal<VoterId>>> {
+    ) -> Result<SnapshotResponse<Tables>, StreamingError<Tables>> {
         let last = snapshot.meta.last_log_id;
-        let (table, metadata) = *snapshot.snapshot;
+        let (table, metadata) = snapshot.snapshot;
         let call = match metadata.stamp.supports(Feature::Metadata) {
             false => Call::Snapshot(vote, snapshot.meta, table),
             true => Call::SnapshotWithMetadata(vote, snapshot.meta, table, metadata.into()),
         };
         let answer = tokio::select! {
             biased;
-            answer = timeout(SNAPSHOT, self.ask(&call)) => answer,
+            answer = within(SNAPSHOT, self.ask(&call)) => answer,
             closed = cancel => return Err(closed.into()),
         };
-        match answer.map_err(|_| unreachable("a snapshot was not taken in time"))?? {
+        match answer? {
             Return::Snapshot(answer) => {
                 self.note(&vote, last.as_ref());
                 Ok(answer)
@@ -235,8 +189,8 @@ impl RaftNetwork<Tables> for RpcClient {
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(BACKOFF)))
     }
 }
 
@@ -249,25 +203,28 @@ pub(super) async fn execute(
 ) -> Option<Return> {
     match call {
         Call::Append(request) => {
-            let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-            marks.note(from, &mark(&request.vote, last.as_ref()));
-            raft.append_entries(request).await.ok().map(Return::Append)
+            marks.note(from, &mark(&request.vote, request.last_log_id().as_ref()));
+            Some(Return::Append(match raft.append_entries(request).await.ok()? {
+                Ok(_) => Appended::Success,
+                Err(AppendError::Conflict { .. }) => Appended::Conflict,
+                Err(AppendError::HigherVote(vote)) => Appended::HigherVote(vote),
+            }))
         }
         Call::Vote(request) => {
             marks.note(from, &mark(&request.vote, request.last_log_id.as_ref()));
             raft.vote(request).await.ok().map(Return::Vote)
         }
         Call::Snapshot(vote, meta, table) => {
-            let snapshot = Snapshot { meta, snapshot: Box::new((table, Default::default())) };
+            let snapshot = Snapshot { meta, snapshot: (table, Default::default()) };
             raft.install_full_snapshot(vote, snapshot).await.ok().map(Return::Snapshot)
         }
         Call::SnapshotWithMetadata(vote, meta, table, metadata) => {
-            let snapshot = Snapshot { meta, snapshot: Box::new((table, *metadata)) };
+            let snapshot = Snapshot { meta, snapshot: (table, *metadata) };
             raft.install_full_snapshot(vote, snapshot).await.ok().map(Return::Snapshot)
         }
         Call::Recall | Call::Voters | Call::Follows { .. } => None,
         Call::Elect => {
-            raft.trigger().elect().await.ok()?;
+            raft.trigger().elect(false).await.ok()?;
             Some(Return::Elect)
         }
     }

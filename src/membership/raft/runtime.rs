@@ -1,25 +1,28 @@
-//! The runtime of openraft: tokio with longer timeouts, and with a clock that stops while this process is paused.
+//! The runtime of openraft: tokio with a clock that stops while this process is paused.
 //!
-//! - openraft waits for an answer during one heartbeat interval. On a busy machine, answers take longer, and then no
-//!   lease could be renewed although all voters are up. Requests to a voter that is down fail when its connection
-//!   closes.
-//! - A follower that was paused would start an election before reading the leader's heartbeats, and so depose a healthy
-//!   leader. No lease depends on this clock.
+//! Otherwise a follower that was paused would start an election before reading the leader's heartbeats, and so depose a
+//! healthy leader. No lease of a node depends on this clock.
 
 use crate::membership::tasks;
-use openraft::{AsyncRuntime, Instant, OptionalSend, TokioInstant, TokioRuntime};
+use openraft::{AsyncRuntime, Instant, OptionalSend};
+use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use std::cell::Cell;
 use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant as TokioInstant;
 
-/// Minimum timeout. It is shorter than a lease.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// Timeout for a vote, which may wait for a slow disk. openraft asks for the shorter time of an election.
-const VOTE_PATIENCE: Duration = Duration::from_secs(8);
-/// After a longer gap between two clock readings, this process was paused. openraft reads the clock several times as
-/// often. A shorter pause causes no election.
+/// After a longer gap between two clock readings, this process was paused. A shorter pause causes no election.
 const GAP_MAX: Duration = Duration::from_millis(750);
+
+/// Reads the clock regularly, until the sender of `alive` is dropped. openraft may sleep for longer than [`GAP_MAX`], which
+/// would look like a pause.
+pub(super) async fn keep_time<T>(mut alive: watch::Receiver<T>) {
+    while !matches!(tasks::timeout(GAP_MAX / 4, alive.changed()).await, Ok(Err(_))) {
+        UnpausedInstant::now();
+    }
+}
 
 /// A time on a clock that stops while this process is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +47,14 @@ impl Instant for UnpausedInstant {
         let paused = PAUSED.get().map_or(Duration::ZERO, |last| paused(last, now));
         PAUSED.set(Some((now, paused)));
         UnpausedInstant(now - paused)
+    }
+
+    fn checked_add(&self, time: Duration) -> Option<Self> {
+        self.0.checked_add(time).map(UnpausedInstant)
+    }
+
+    fn checked_sub(&self, time: Duration) -> Option<Self> {
+        self.0.checked_sub(time).map(UnpausedInstant)
     }
 }
 
@@ -97,7 +108,7 @@ impl SubAssign<Duration> for UnpausedInstant {
 }
 
 /// The runtime.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug)]
 pub(in crate::membership) struct PausableRuntime;
 
 impl AsyncRuntime for PausableRuntime {
@@ -108,9 +119,18 @@ impl AsyncRuntime for PausableRuntime {
     type TimeoutError = tasks::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tasks::Timeout<T>;
     type ThreadLocalRng = tasks::Rng;
-    type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
-    type OneshotReceiver<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;
+    type Mpsc = TokioMpsc;
+    type Watch = TokioWatch;
+    type Oneshot = TokioOneshot;
+    type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
+
+    fn new(_: usize) -> Self {
+        PausableRuntime
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
+        TokioRuntime::new(1).block_on(future)
+    }
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
@@ -132,8 +152,7 @@ impl AsyncRuntime for PausableRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        let is_vote = duration == Duration::from_millis(super::ELECTION_MS.0);
-        tasks::timeout(if is_vote { VOTE_PATIENCE } else { duration.max(PATIENCE) }, future)
+        tasks::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
@@ -149,10 +168,6 @@ impl AsyncRuntime for PausableRuntime {
 
     fn thread_rng() -> Self::ThreadLocalRng {
         tasks::rng()
-    }
-
-    fn oneshot<T: OptionalSend>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>) {
-        TokioRuntime::oneshot()
     }
 }
 

@@ -1,13 +1,16 @@
 //! The types of the log and of the messages between voters.
 
+use super::machine::Machine;
 use super::runtime::PausableRuntime;
 use crate::cluster::metadata::{Metadata, Patch};
 use crate::cluster::{Epoch, Mark, NodeId, Table, Update, VoterId};
-use openraft::entry::RaftPayload;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+use openraft::entry::RaftEntry;
+use openraft::impls::leader_id_adv::LeaderId;
+use openraft::metrics::RaftServerMetrics;
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::type_config::alias::{
+    EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, WatchReceiverOf,
 };
-use openraft::{CommittedLeaderId, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -18,20 +21,22 @@ openraft::declare_raft_types!(
         R = bool,
         NodeId = VoterId,
         Node = VoterAddress,
-        Entry = openraft::Entry<Tables>,
-        SnapshotData = (Table, Metadata),
         AsyncRuntime = PausableRuntime,
 );
 
-pub(super) type Raft = openraft::Raft<Tables>;
-pub(super) type Entry = openraft::Entry<Tables>;
-pub(super) type LogId = openraft::LogId<VoterId>;
-pub(super) type Vote = openraft::Vote<VoterId>;
+pub(super) type Raft = openraft::Raft<Tables, Machine>;
+pub(super) type Entry = EntryOf<Tables>;
+pub(super) type LogId = LogIdOf<Tables>;
+pub(super) type Vote = openraft::Vote<Leadership>;
 /// A leadership: term and voter.
-pub(in crate::membership) type Leadership = CommittedLeaderId<VoterId>;
-pub(super) type StorageError = openraft::StorageError<VoterId>;
-pub(super) type Membership = openraft::StoredMembership<VoterId, VoterAddress>;
-pub(super) type Meta = SnapshotMeta<VoterId, VoterAddress>;
+pub(in crate::membership) type Leadership = LeaderId<u64, VoterId>;
+pub(super) type Membership = StoredMembershipOf<Tables>;
+pub(super) type Meta = SnapshotMetaOf<Tables>;
+pub(super) type Snapshot = SnapshotOf<Tables, (Table, Metadata)>;
+pub(super) type Metrics = WatchReceiverOf<Tables, RaftServerMetrics<Tables>>;
+
+/// Lower than every real leadership. It writes the first entries of a group.
+pub(super) const NO_LEADER: Leadership = Leadership { term: 0, node_id: 0 };
 
 /// The coordinator of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +56,12 @@ pub(in crate::membership) struct Proposal {
     /// A change of the metadata, which does not depend on `expected`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) patch: Option<Box<Patch>>,
+}
+
+impl std::fmt::Display for Proposal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "a proposal of {} after epoch {}", self.leader, self.expected)
+    }
 }
 
 /// A request has further entries only while they have fewer bytes, so that it is stored within a heartbeat.
@@ -82,7 +93,7 @@ pub(super) fn voters(membership: &openraft::Membership<VoterId, VoterAddress>) -
 #[derive(Serialize, Deserialize)]
 pub(super) enum Call {
     Append(AppendEntriesRequest<Tables>),
-    Vote(VoteRequest<VoterId>),
+    Vote(VoteRequest<Tables>),
     /// At feature level 0.
     Snapshot(Vote, Meta, Table),
     SnapshotWithMetadata(Vote, Meta, Table, Box<Metadata>),
@@ -103,16 +114,15 @@ pub(super) enum Call {
 const TERM_MAX: u64 = 1 << 60;
 
 impl Call {
-    /// Returns whether openraft can handle the request. It panics on entries that are not consecutive, and on voters
-    /// without an address.
+    /// Returns whether openraft can handle the request. It panics on entries that are not consecutive, and on a group
+    /// without voters.
     pub(super) fn is_sound(&self, from: VoterId) -> bool {
         let is_own = |vote: &Vote| {
             let leader = vote.leader_id();
             leader.node_id == from && leader.term < TERM_MAX
         };
         let is_possible = |membership: &openraft::Membership<VoterId, VoterAddress>| {
-            let has_address = |id| membership.get_node(&id).is_some();
-            membership.voter_ids().next().is_some() && membership.voter_ids().all(has_address)
+            membership.voter_ids().next().is_some()
         };
         match self {
             Call::Append(request) => {
@@ -120,7 +130,7 @@ impl Call {
                 let mut follows = |entry: &Entry| {
                     let next = last.map_or(Some(0), |last| last.checked_add(1));
                     last = Some(entry.log_id.index);
-                    last == next && entry.get_membership().is_none_or(is_possible)
+                    last == next && entry.get_membership().as_ref().is_none_or(is_possible)
                 };
                 request.vote.is_committed()
                     && is_own(&request.vote)
@@ -142,13 +152,23 @@ impl Call {
 /// The answer to a [`Call`].
 #[derive(Serialize, Deserialize)]
 pub(super) enum Return {
-    Append(AppendEntriesResponse<VoterId>),
-    Vote(VoteResponse<VoterId>),
-    Snapshot(SnapshotResponse<VoterId>),
+    Append(Appended),
+    Vote(VoteResponse<Tables>),
+    Snapshot(SnapshotResponse<Tables>),
     Recall(Option<Mark>),
     Voters(LoggedVoters),
     Follows(bool),
     Elect,
+}
+
+/// The answer to [`Call::Append`].
+#[derive(Serialize, Deserialize)]
+pub(super) enum Appended {
+    /// The voter has stored all entries.
+    Success,
+    /// The voter's log lacks the entry that precedes them.
+    Conflict,
+    HigherVote(Vote),
 }
 
 /// Returns the progress of a log with this vote and this last entry.
@@ -164,8 +184,10 @@ mod tests {
     use super::*;
     use openraft::EntryPayload;
 
+    type Voters = openraft::Membership<VoterId, VoterAddress>;
+
     fn append(from: VoterId, indexes: &[u64]) -> Call {
-        let id = |index: u64| LogId::new(CommittedLeaderId::new(3, from), index);
+        let id = |index: u64| LogId::new(Leadership { term: 3, node_id: from }, index);
         let entry = |&index: &u64| Entry { log_id: id(index), payload: EntryPayload::Blank };
         let entries = indexes.iter().map(entry).collect();
         let vote = Vote::new_committed(3, from);
@@ -180,13 +202,19 @@ mod tests {
         assert!(!append(7, &[5]).is_sound(8), "a voter speaks for itself");
         let mut call = append(7, &[5]);
         let Call::Append(request) = &mut call else { panic!() };
-        // This type cannot represent a voter without an address, but a peer can send one.
+        // This type cannot be built without a voter, but a peer can send one.
         let whole = openraft::Membership::from(BTreeMap::from([(7, VoterAddress::default())]));
         let text = serde_json::to_string(&whole).unwrap();
-        for (text, is_sound) in [(text.clone(), true), (text.replace("[[7]]", "[[8]]"), false)] {
-            let membership = serde_json::from_str(&text).unwrap();
-            request.entries[0].payload = EntryPayload::Membership(membership);
-            assert_eq!(Call::Append(request.clone()).is_sound(7), is_sound, "{text}");
+        assert!(
+            serde_json::from_str::<Voters>(&text.replace("[[7]]", "[[8]]")).is_err(),
+            "no address"
+        );
+        for (text, is_sound) in [(text.clone(), true), (text.replace("[[7]]", "[[]]"), false)] {
+            let accepts = |membership: Voters| {
+                request.entries[0].payload = EntryPayload::Membership(membership);
+                Call::Append(request.clone()).is_sound(7)
+            };
+            assert_eq!(serde_json::from_str(&text).is_ok_and(accepts), is_sound, "{text}");
         }
     }
 }

@@ -338,7 +338,8 @@ pub(super) struct Timer {
 
 impl Timer {
     pub(super) fn new(time: Duration) -> Self {
-        let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        // Rounded down, a timer could end just before its deadline, again and again.
+        let us = u64::try_from(time.as_nanos().div_ceil(1000)).unwrap_or(u64::MAX);
         Timer { at_us: now_us().saturating_add(us), alarm: None }
     }
 }

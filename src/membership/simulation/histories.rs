@@ -476,24 +476,25 @@ fn a_seed_has_one_history() {
     }
 }
 
+/// In random histories, leaders rarely restart so quickly.
+#[test]
+fn a_leader_that_restarts_at_once_forgets_no_table() {
+    assert_eq!(histories(0, 20, None, World::plan_quick_restart).wrong, []);
+}
+
 #[test]
 fn every_rule_of_the_group_is_needed() {
-    use GroupRule::{Addressed, Confirm, Disk, Elect, Fresh, Majority, NewLog, Recall, Wait};
+    use GroupRule::{Addressed, Confirm, Disk, Fresh, Majority, NewLog, Recall, Wait};
     let most = from_environment("LARDER_GROUP_COUNT").unwrap_or(SEARCHED_MAX);
     let rules = [Confirm, Fresh, Majority, Disk, Wait, NewLog, Recall, Addressed];
-    // In random histories, leaders rarely restart so quickly.
-    let quick = histories(0, 20, None, World::plan_quick_restart);
-    assert_eq!(quick.wrong, [], "with all rules");
-    let planned = rules.map(|rule| (rule, World::plan as Plan)).into_iter();
-    let planned = planned.chain([(Elect, World::plan_quick_restart as Plan)]);
-    let is_unseen = |&(rule, plan): &(GroupRule, Plan)| {
+    let is_unseen = |&rule: &GroupRule| {
         let wrong = (0..most).step_by(20).find_map(|from| {
-            let tally = histories(from, 20, Some(rule), plan);
+            let tally = histories(from, 20, Some(rule), World::plan);
             tally.wrong.into_iter().next()
         });
         println!("without {rule:?}: {wrong:?}");
         wrong.is_none()
     };
-    let unseen: Vec<GroupRule> = planned.filter(is_unseen).map(|(rule, _)| rule).collect();
+    let unseen: Vec<GroupRule> = rules.into_iter().filter(is_unseen).collect();
     assert!(unseen.is_empty(), "nothing shows what these rules are for: {unseen:?}");
 }

@@ -2,6 +2,7 @@
 //! those of tokio otherwise.
 
 use super::executor::{self, Timer};
+use std::convert::Infallible;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
@@ -49,20 +50,18 @@ pub(in crate::membership) fn rng() -> Rng {
     Rng
 }
 
-impl rand::RngCore for Rng {
-    fn next_u32(&mut self) -> u32 {
-        fastrand::u32(..)
+impl rand::TryRng for Rng {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(fastrand::u32(..))
     }
 
-    fn next_u64(&mut self) -> u64 {
-        fastrand::u64(..)
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(fastrand::u64(..))
     }
 
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
-        fastrand::fill(bytes);
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), rand::Error> {
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         fastrand::fill(bytes);
         Ok(())
     }
