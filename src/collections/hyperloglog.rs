@@ -146,7 +146,7 @@ impl<'a> SketchRef<'a> {
     /// Visits all registers, as ranges of equal ones.
     fn each(self, mut visit: impl FnMut(Range<usize>, u8)) -> Result<(), Damaged> {
         if self.is_dense() {
-            for (at, bytes) in self.0[HEADER..].chunks_exact(3).enumerate() {
+            for (at, bytes) in self.0[HEADER..].as_chunks::<3>().0.iter().enumerate() {
                 let four = triple(bytes);
                 for nth in 0..4 {
                     let register = 4 * at + nth;
@@ -257,7 +257,7 @@ impl Sketch {
     fn write_dense(&mut self, registers: &Registers) {
         self.0.truncate(HEADER);
         self.0[FORM] = DENSE;
-        for four in registers.0.chunks_exact(4) {
+        for four in registers.0.as_chunks::<4>().0 {
             let four = four.iter().rev().fold(0, |all, &rank| all << 6 | u32::from(rank));
             self.0.extend_from_slice(&four.to_le_bytes()[..3]);
         }

@@ -39,7 +39,9 @@ impl SlotScan {
             // Returning the same cursor would make a client loop for as long as its coordinator is cut off.
             return Err(slot_is_moving(slot));
         }
-        let rules = Some(Rules::generation()).filter(|_| !SlotCursor::is_outdated(cursor));
+        // Read first: rules that change after the check must not count as checked.
+        let generation = Rules::generation();
+        let rules = (!SlotCursor::is_outdated(cursor)).then_some(generation);
         store.scanned.note(fence.epoch(), fence.slots());
         let start = SlotCursor::decode(cursor, store);
         Ok(SlotScan { cluster: cluster.clone(), fence, start, position: start, rules })

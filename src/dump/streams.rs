@@ -128,7 +128,7 @@ fn group(out: &mut Vec<u8>, group: GroupRef<'_>, kind: u8, spill: &mut impl FnMu
     let unowned = if kind == kind::STREAM_5 { 0 } else { group.released_len() };
     let has_unnamed = group.consumers().next().is_some_and(|first| first.name.is_empty());
     let unnamed = ConsumerInfo { name: b"", seen: 0, active: None, pending: 0 };
-    let added = Some(unnamed).filter(|_| unowned > 0 && !has_unnamed);
+    let added = (unowned > 0 && !has_unnamed).then_some(unnamed);
     number(out, (group.consumers_len() + usize::from(added.is_some())) as u64);
     for consumer in added.into_iter().chain(group.consumers()) {
         string(out, consumer.name);

@@ -141,7 +141,7 @@ impl Buffer {
             }
             Change::Found(view) | Change::Written(view) | Change::Edited { view, .. } => {
                 self.supersede(key);
-                let shared = Some(shared).filter(|_| !matches!(change, Change::Found(_)));
+                let shared = (!matches!(change, Change::Found(_))).then_some(shared);
                 match size_of_value(view) {
                     ..=ENCODED_BYTES_MAX if !matches!(view.value, LazyValue::Cold(_)) => {
                         self.write(shared, |out| encode_value(out, key, view, shift_ms))

@@ -67,7 +67,7 @@ fn command_of(blocked: &Request) -> Found {
 /// Adds a request to the queues of its keys, which must be locked unless it retries afterwards. Returns its positions.
 fn enqueue(server: &Server, blocked: &Arc<Request>, db: u8) -> Box<[Position]> {
     let (found, request) = (command_of(blocked), &blocked.request);
-    let need = match Some(request.args()).filter(|_| is_by_group(found)).and_then(group_name) {
+    let need = match is_by_group(found).then(|| request.args()).and_then(group_name) {
         Some(name) => Need::Group(name.into()),
         None => Need::Elements(found.row.group.kind()),
     };

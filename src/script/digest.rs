@@ -60,7 +60,7 @@ static DIGITS: [u8; 256] = {
 pub(crate) fn parse_digest(text: &[u8]) -> Option<Digest> {
     let text: &[u8; 40] = text.try_into().ok()?;
     let (mut digest, mut all) = (Digest::default(), 0);
-    for (byte, pair) in digest.iter_mut().zip(text.chunks_exact(2)) {
+    for (byte, pair) in digest.iter_mut().zip(text.as_chunks::<2>().0) {
         let (high, low) = (DIGITS[usize::from(pair[0])], DIGITS[usize::from(pair[1])]);
         *byte = high << 4 | low;
         all |= high | low;

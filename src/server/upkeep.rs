@@ -38,7 +38,7 @@ pub(super) async fn upkeep(server: Arc<Server>, mut balancer: Option<Balancer>) 
     // Rates are computed from the number of samples.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let mut out_of_service_ms = 0;
-    for round in 0u64.. {
+    for round in 0..u64::MAX {
         ticks.tick().await;
         let why = server.why_out_of_service();
         out_of_service_ms = why.map_or(0, |_| out_of_service_ms + SAMPLE_MS);

@@ -189,7 +189,7 @@ impl Deliveries {
     fn unless_gone(&mut self, delivery: Delivery) -> Option<Delivery> {
         let is_gone = self.is_gone(&delivery);
         self.gone -= usize::from(is_gone);
-        Some(delivery).filter(|_| !is_gone)
+        (!is_gone).then_some(delivery)
     }
 
     /// Removes all entries of a consumer. If they are many, [`Deliveries::clean_up`] frees them.

@@ -35,7 +35,7 @@ impl Coordinator {
             true => self.role_behind(call, needs_batch, queue.bytes).filter(|_| may_queue),
             // It would overtake the client's requests on the links.
             false if needs_batch => {
-                Some(Role::Transaction).filter(|_| call.replies.borrow().waiting() == 0)
+                (call.replies.borrow().waiting() == 0).then_some(Role::Transaction)
             }
             false if self.contend(call, queued(&queue)) => Some(Role::Contender),
             false => return Err(queue),

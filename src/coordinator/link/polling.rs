@@ -55,7 +55,8 @@ fn has_news(name: &[u8], groups: &[u8], last: &[u8]) -> Option<bool> {
 /// Returns the text of a field, from an array of names and values.
 fn field<'a>(fields: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     let all = elements(fields)?;
-    let pair = all.chunks_exact(2).find(|pair| text(&fields[pair[0].clone()]) == Some(name))?;
+    let pair =
+        all.as_chunks::<2>().0.iter().find(|pair| text(&fields[pair[0].clone()]) == Some(name))?;
     text(&fields[pair[1].clone()])
 }
 

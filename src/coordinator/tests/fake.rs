@@ -246,7 +246,7 @@ impl Fake {
             ["XREADGROUP", ..] => return "*-1\r\n".to_owned(),
             ["LARDER", "EPOCH", epoch] => link.epoch.store(epoch.parse().unwrap(), SeqCst),
             ["SET" | "MSET", pairs @ ..] => {
-                for pair in pairs.chunks_exact(2) {
+                for pair in pairs.as_chunks::<2>().0 {
                     self.check(pair[0], &words);
                     self.world.keys.lock().unwrap().insert(pair[0].to_owned(), pair[1].to_owned());
                 }

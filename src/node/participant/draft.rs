@@ -165,7 +165,7 @@ impl<'a> Drafter<'a, '_> {
         request: (Found, Args<'_>),
         place: (&Step, u8),
     ) -> Output {
-        let stats = Some(&**self.call.stats).filter(|_| !has_effect(request.0));
+        let stats = (!has_effect(request.0)).then_some(&**self.call.stats);
         let mut cx = Context::new(self.call.server, self.call.session, keyspace);
         execute(&mut cx, request, place, stats)
     }

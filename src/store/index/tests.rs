@@ -93,7 +93,7 @@ proptest! {
         model.keys().for_each(|&number| *groups.entry(spread.group(number)).or_insert(0) += 1);
         for group in 0..GROUPS {
             let count = groups.get(&group).copied().unwrap_or(0);
-            let wanted = Some(count).filter(|_| spread != Spread::None);
+            let wanted = (spread != Spread::None).then_some(count);
             prop_assert_eq!(index.len_of(group as u16 * 16 + 5), wanted);
         }
         // All memory comes back.

@@ -142,7 +142,7 @@ fn resident(chunk: usize) -> usize {
     let map = std::fs::File::open("/proc/self/pagemap").unwrap();
     map.read_exact_at(&mut entries, (chunk / page * 8) as u64).unwrap();
     // The highest bit of each entry says whether the page is resident.
-    entries.chunks_exact(8).filter(|entry| entry[7] >> 7 == 1).count() * page / 1024
+    entries.as_chunks::<8>().0.iter().filter(|entry| entry[7] >> 7 == 1).count() * page / 1024
 }
 
 #[test]

@@ -240,7 +240,7 @@ impl Shard {
     ) -> (Vec<Returning>, Option<u32>) {
         let (mut returning, mut bytes) = (Vec::new(), 0);
         let has_any = self.eviction.has_cold() || !self.entries.compressed.segments.is_empty();
-        let mut next = Some(position).filter(|_| has_any);
+        let mut next = has_any.then_some(position);
         for _ in 0..BUCKETS_PER_STEP {
             let Some(position) = next.filter(|_| bytes < RETURNING_BYTES_MAX) else { break };
             next = self.visit_bucket(position, |shard, handle| {

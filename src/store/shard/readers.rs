@@ -140,7 +140,7 @@ impl Shard {
         budget: &Budget,
     ) {
         let is_there = self.index.find(hash, |handle| self.entries.key(handle) == key);
-        let absent = Some(key).filter(|_| is_there.is_none());
+        let absent = is_there.is_none().then_some(key);
         self.followers.change(&self.parts, |tracked| tracked.add(hash, reader, absent));
         self.charge(budget);
     }

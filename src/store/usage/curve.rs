@@ -330,7 +330,7 @@ impl Order {
         let mut at = place + 1;
         while at <= PLACES {
             self.tree[at] = self.tree[at].wrapping_add(bytes);
-            at += at & at.wrapping_neg();
+            at += at.isolate_lowest_one();
         }
     }
 
@@ -339,7 +339,7 @@ impl Order {
         let (mut at, mut before) = (place as usize, 0u64);
         while at > 0 {
             before = before.wrapping_add(self.tree[at]);
-            at -= at & at.wrapping_neg();
+            at -= at.isolate_lowest_one();
         }
         self.total - before
     }

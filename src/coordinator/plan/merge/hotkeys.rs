@@ -54,7 +54,7 @@ fn report(reply: &[u8]) -> Option<Vec<Field<'_>>> {
 /// Returns the content of a map, or of an array with names and values in turns.
 fn pairs(reply: &[u8]) -> Option<Vec<Field<'_>>> {
     let ranges = elements(reply)?;
-    let pairs = ranges.chunks_exact(2);
+    let pairs = ranges.as_chunks::<2>().0.iter();
     pairs
         .map(|it| Some(Field { name: text(&reply[it[0].clone()])?, value: &reply[it[1].clone()] }))
         .collect()

@@ -168,12 +168,12 @@ fn counts(replies: &[Bytes], out: &mut BytesMut) -> Option<()> {
     for reply in std::iter::once(first).chain(rest) {
         let pairs = elements(reply)?;
         numbers.resize(pairs.len() / 2, 0);
-        for (sum, pair) in numbers.iter_mut().zip(pairs.chunks_exact(2)) {
+        for (sum, pair) in numbers.iter_mut().zip(pairs.as_chunks::<2>().0) {
             *sum += int(&reply[pair[1].clone()])?;
         }
     }
     header(out, b'*', names.len() as i64);
-    for (pair, sum) in names.chunks_exact(2).zip(numbers) {
+    for (pair, sum) in names.as_chunks::<2>().0.iter().zip(numbers) {
         out.extend_from_slice(&first[pair[0].clone()]);
         header(out, b':', sum);
     }
@@ -187,7 +187,7 @@ fn fields(replies: &[Bytes], proto: Proto, out: &mut BytesMut) -> Option<()> {
     let mut rss = 0;
     for reply in replies {
         let (mut own_rss, mut estimate) = (None, 0);
-        for pair in elements(reply)?.chunks_exact(2) {
+        for pair in elements(reply)?.as_chunks::<2>().0 {
             let (name, value) = (text(&reply[pair[0].clone()])?, int(&reply[pair[1].clone()]));
             match name {
                 b"rss.bytes" => own_rss = value,
@@ -319,7 +319,7 @@ pub(super) fn config_get(
 ) -> Option<()> {
     let mut pairs: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
     let mut read = |reply: &[u8], of_nodes: bool| {
-        for pair in elements(reply)?.chunks_exact(2) {
+        for pair in elements(reply)?.as_chunks::<2>().0 {
             let (name, value) = (text(&reply[pair[0].clone()])?, text(&reply[pair[1].clone()])?);
             let param = config::find(name);
             if of_nodes != param.is_some_and(|param| param.is_read_from_nodes()) {
