@@ -80,10 +80,14 @@ fn a_cluster_with_users_gives_the_same_answers() {
     (1..=3).filter(|&it| it != leader).for_each(|it| servers[it - 1].freeze());
     wait_for("doubt about the users", || matches!(ask(&site, leader, "TIME"), Value::Error(_)));
     wait_service(&site, leader, false);
-    let refusal = ask(&site, leader, "SET k v").text();
-    assert!(refusal.starts_with(&ask(&site, leader, "PING").text()), "{refusal}");
-    let status = site.run(&format!("cluster status {}", site.addr(leader))).out;
-    assert!(status.contains("machine") && !status.contains("led by"), "{status}");
+    // The reason changes while the server learns more about the outage.
+    wait_for("the same reason for both commands", || {
+        ask(&site, leader, "SET k v").text().starts_with(&ask(&site, leader, "PING").text())
+    });
+    wait_for("a status without a leader", || {
+        let status = site.run(&format!("cluster status {}", site.addr(leader))).out;
+        status.contains("machine") && !status.contains("led by")
+    });
 }
 
 #[test]
