@@ -43,6 +43,7 @@ use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, Voter, VoterId, 
 use anyhow::Result;
 use directory::{Opened, VoterDir};
 use log::Log;
+use machine::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use recall::Recall;
@@ -52,7 +53,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use types::{Call, LoggedVoters, Metrics, Raft, Return, mark};
+use types::{Call, LoggedVoters, Metrics, Return, mark};
 
 /// Interval of the leader's heartbeats to voters.
 const HEARTBEAT_MS: u64 = 100;

@@ -44,8 +44,8 @@ pub(super) struct Opened {
     pub(super) machine: Machine,
     /// The progress of the log.
     pub(super) mark: Mark,
-    /// Whether the log has every entry after the snapshot. openraft accepts entries before the snapshot that precedes
-    /// them is on disk. If the process ends in between, this voter cannot keep what it has promised.
+    /// Whether the log has every entry after the snapshot. Release 0.4.0 accepts entries before the snapshot that
+    /// precedes them is on disk. If its process has ended in between, this voter cannot keep what it has promised.
     pub(super) is_whole: bool,
     /// The cluster of the last table that is known to be committed.
     pub(super) cluster: Option<ClusterId>,

@@ -1,6 +1,7 @@
 //! The leader's part of [`Group`].
 
-use super::types::{Call, Leadership, Proposal, Raft, VoterAddress};
+use super::machine::Raft;
+use super::types::{Call, Leadership, Proposal, Tables, VoterAddress};
 use super::{ANSWER, Event, Group, Phase, Running, TaskEvent};
 use crate::cluster::metadata::{Metadata, Patch};
 use crate::cluster::{
@@ -9,7 +10,8 @@ use crate::cluster::{
 use crate::membership::tasks::{sleep, timeout};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, LinearizableReadError, RaftError};
-use openraft::{ChangeMembers, ReadPolicy, ServerState};
+use openraft::raft::ClientWriteResponse;
+use openraft::{ChangeMembers, LinearizerOption, ReadPolicy, ServerState};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
@@ -172,7 +174,7 @@ impl Group {
         let Some(raft) = self.raft() else { return };
         self.is_changing = true;
         self.spawn(async move {
-            let changed = raft.change_membership(change, false);
+            let changed = when_heard(|| raft.change_membership(change.clone(), false));
             let failure = match timeout(CHANGE, changed).await {
                 Ok(done) => done.err().map(|error| error.to_string()),
                 Err(_) => Some("it takes too long".to_owned()),
@@ -208,16 +210,22 @@ impl Group {
 
 /// Returns whether a proposal was applied, or `None` if this voter is no longer the leader, or has stopped.
 async fn write(raft: &Raft, proposal: Proposal) -> Option<bool> {
+    Some(when_heard(|| raft.client_write(proposal.clone())).await.ok()?.data)
+}
+
+type Written = Result<ClientWriteResponse<Tables>, RaftError<Tables, ClientWriteError<Tables>>>;
+
+/// Repeats a write while openraft refuses it because no majority has answered within the longer time of
+/// [`super::ELECTION_MS`]. The leader remains in office meanwhile, and would otherwise wait for the result forever.
+async fn when_heard<F: Future<Output = Written>>(write: impl Fn() -> F) -> Written {
     loop {
-        match raft.client_write(proposal.clone()).await {
-            // openraft appends nothing while the voters have been silent for an election timeout. The leader remains in
-            // office, and would wait for the result forever.
+        match write().await {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal)))
                 if refusal.reason == ForwardReason::LeaseExpired =>
             {
                 sleep(AGAIN).await
             }
-            written => return Some(written.ok()?.data),
+            written => return written,
         }
     }
 }
@@ -225,7 +233,8 @@ async fn write(raft: &Raft, proposal: Proposal) -> Option<bool> {
 /// Returns whether this voter is still `leader` and has all committed entries, or `None` if it is no longer the leader,
 /// or has stopped.
 async fn confirm(raft: &Raft, leader: Leadership) -> Option<bool> {
-    match timeout(ANSWER, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await {
+    let by_fresh_answers = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(ANSWER);
+    match timeout(ANSWER, raft.ensure_linearizable(by_fresh_answers)).await {
         // After another election, the leadership differs.
         Ok(Ok(last)) => {
             (*last.committed_leader_id() == leader || !holds(GroupRule::Term)).then_some(true)

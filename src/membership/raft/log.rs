@@ -385,7 +385,9 @@ impl RaftLogStorage<Tables> for Log {
         I::IntoIter: OptionalSend,
     {
         let records = entries.into_iter().map(Record::Entry).collect();
-        flushed.io_completed(self.write(records).await);
+        // Told only through `flushed`, openraft would go on for a while, and could commit entries that the file lacks.
+        self.write(records).await?;
+        flushed.io_completed(Ok(()));
         Ok(())
     }
 
@@ -395,8 +397,7 @@ impl RaftLogStorage<Tables> for Log {
 
     async fn purge(&mut self, last: LogId) -> io::Result<()> {
         lock(&self.content).add(Record::Purge(last));
-        // openraft does not wait until a snapshot from another voter is on disk. If the process ends before that, the
-        // entries are still needed. The next call removes them.
+        // Until the snapshot is on disk, the next process would need these entries. The next call removes them.
         if self.snapshots.last() < Some(last) {
             return Ok(());
         }
@@ -451,6 +452,17 @@ mod tests {
         assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(id(3)));
         log.write(vec![Record::Entry(entry(7))]).await.unwrap();
         assert_eq!(indexes(&open().unwrap()), [4, 5, 6, 7]);
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn an_append_that_fails_stops_openraft_at_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        Log::create(&path, vec![entry(0)]).unwrap();
+        let mut log = Log::open(&path, Snapshots::default()).unwrap();
+        lock(&log.sink).file = File::open(&path).unwrap();
+        assert!(log.append([entry(1)], IOFlushed::noop()).await.is_err());
+        assert_eq!(indexes(&log), [0]);
     }
 
     #[tokio::test(flavor = "current_thread")]

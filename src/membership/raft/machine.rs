@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
+pub(super) type Raft = openraft::Raft<Tables, Machine>;
+
 /// The state after the entry `last`.
 #[derive(Clone, Default)]
 struct State {

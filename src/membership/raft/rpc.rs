@@ -1,9 +1,9 @@
 //! The network of openraft: requests to other voters, which the coordinator's driver sends over the connections between
 //! members, and the requests of others.
 
+use super::machine::Raft;
 use super::types::{
-    Appended, BATCH_BYTES, Call, LogId, Raft, Return, Snapshot, Tables, Vote, VoterAddress, mark,
-    weight,
+    Appended, BATCH_BYTES, Call, LogId, Return, Snapshot, Tables, Vote, VoterAddress, mark, weight,
 };
 use super::{ANSWER, Frame, TaskEvent};
 use crate::cluster::metadata::Metadata;

@@ -1,6 +1,5 @@
 //! The types of the log and of the messages between voters.
 
-use super::machine::Machine;
 use super::runtime::PausableRuntime;
 use crate::cluster::metadata::{Metadata, Patch};
 use crate::cluster::{Epoch, Mark, NodeId, Table, Update, VoterId};
@@ -24,7 +23,6 @@ openraft::declare_raft_types!(
         AsyncRuntime = PausableRuntime,
 );
 
-pub(super) type Raft = openraft::Raft<Tables, Machine>;
 pub(super) type Entry = EntryOf<Tables>;
 pub(super) type LogId = LogIdOf<Tables>;
 pub(super) type Vote = openraft::Vote<Leadership>;
