@@ -39,7 +39,7 @@ impl SlotScan {
             // Returning the same cursor would make a client loop for as long as its coordinator is cut off.
             return Err(slot_is_moving(slot));
         }
-        // Read first: rules that change after the check must not count as checked.
+        // The generation is read before the cursor is checked. Otherwise rules that change in between would count as checked.
         let generation = Rules::generation();
         let rules = (!SlotCursor::is_outdated(cursor)).then_some(generation);
         store.scanned.note(fence.epoch(), fence.slots());

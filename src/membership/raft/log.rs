@@ -370,7 +370,7 @@ impl RaftLogStorage<Tables> for Log {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        // A voter that restarts learns it from the next leader, and must be elected again to lead itself.
+        // This record needs no sync: a voter that restarts learns what is committed from the next leader, or by being elected.
         lock(&self.content).add(Record::Commit(committed));
         lock(&self.sink).add_later(&Record::Commit(committed))
     }
@@ -385,7 +385,7 @@ impl RaftLogStorage<Tables> for Log {
         I::IntoIter: OptionalSend,
     {
         let records = entries.into_iter().map(Record::Entry).collect();
-        // Told only through `flushed`, openraft would go on for a while, and could commit entries that the file lacks.
+        // An error that is passed to `flushed` reaches openraft late. Meanwhile openraft could commit entries that the file lacks.
         self.write(records).await?;
         flushed.io_completed(Ok(()));
         Ok(())
@@ -397,7 +397,7 @@ impl RaftLogStorage<Tables> for Log {
 
     async fn purge(&mut self, last: LogId) -> io::Result<()> {
         lock(&self.content).add(Record::Purge(last));
-        // Until the snapshot is on disk, the next process would need these entries. The next call removes them.
+        // Until the snapshot is on disk, the next process would need these entries. The next purge removes them.
         if self.snapshots.last() < Some(last) {
             return Ok(());
         }

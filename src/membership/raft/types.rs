@@ -33,7 +33,7 @@ pub(super) type Meta = SnapshotMetaOf<Tables>;
 pub(super) type Snapshot = SnapshotOf<Tables, (Table, Metadata)>;
 pub(super) type Metrics = WatchReceiverOf<Tables, RaftServerMetrics<Tables>>;
 
-/// Lower than every real leadership. It writes the first entries of a group.
+/// Lower than every real leadership. The first entries of a group, which no elected leader has written, carry this one.
 pub(super) const NO_LEADER: Leadership = Leadership { term: 0, node_id: 0 };
 
 /// The coordinator of a log.
@@ -159,7 +159,7 @@ pub(super) enum Return {
     Elect,
 }
 
-/// The answer to [`Call::Append`].
+/// The answer to [`Call::Append`]. Voters of release 0.4.0 expect these names, which openraft's own result does not have.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Appended {
     /// The voter has stored all entries.
