@@ -182,14 +182,15 @@ fn only_commands_that_need_a_value_read_it() {
         wait_for(read, || reads(conn) == count);
     }
     assert_eq!(figure(conn, "blocking_reads"), 0);
-    // From its second run on, a script finds those of its keys read that it has needed before.
-    let script =
-        "EVAL \"redis.call('touch', KEYS[1]) return redis.call('get', KEYS[2])\" 2 hash string";
+    // From its second run on, a script finds those of its keys read that it has needed before. Each run gets new keys, since
+    // a shard keeps the value that it has read last for a moment.
+    let script = "EVAL \"redis.call('touch', KEYS[1]) return redis.call('get', KEYS[2])\" 2";
     for count in 1..=3 {
         let before = reads(conn);
-        assert_eq!(run(conn, script).text(), "abc");
-        wait_for(script, || reads(conn) > before || count > 1);
-        assert!(figure(conn, "blocking_reads") <= 1 && reads(conn) <= before + 1);
+        run(conn, &format!("MSET touched{count} abc read{count} abc"));
+        assert_eq!(run(conn, &format!("{script} touched{count} read{count}")).text(), "abc");
+        wait_for(script, || reads(conn) > before);
+        assert!(figure(conn, "blocking_reads") <= 1 && reads(conn) == before + 1);
     }
     // A key that a script has not declared is read all the same.
     assert_eq!(run(conn, "EVAL \"return redis.call('get', 'string')\" 0").text(), "abc");
