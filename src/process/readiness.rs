@@ -13,7 +13,9 @@ use crate::resp::ErrorCode;
 use crate::server::{Running, Server};
 use crate::state::Phase;
 use crate::task::spawn_blocking;
+use futures_util::future::join_all;
 use std::future::pending;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -195,19 +197,24 @@ async fn formed(coordinator: &Running, cluster: &ClusterHandle) {
     functions_known(&coordinator.server).await;
 }
 
-/// Waits until the coordinator has connected to nodes that were restarted since it read its table.
+/// Waits until the coordinator has connected to nodes that were restarted since it read its table. Each worker has its own
+/// links, and its own pauses between attempts to connect.
 async fn reconnected(coordinator: &Running, cluster: &ClusterHandle) {
-    let is_refused = async || {
-        let mut stream = StdStream::Unix(coordinator.loopback.connect()?).register()?;
+    let is_refused = async |stream: std::io::Result<UnixStream>| {
+        let mut stream = StdStream::Unix(stream?).register()?;
         let mut reply = Vec::new();
         stream.write_all(b"DBSIZE\r\n").await?;
         stream.shutdown().await?;
         stream.read_to_end(&mut reply).await?;
         std::io::Result::Ok(ErrorCode::of_reply(&reply) == Some(ErrorCode::ClusterDown))
     };
+    let is_any_refused = async || {
+        let probes = join_all(coordinator.loopback.connect_to_each().map(&is_refused)).await;
+        probes.iter().any(|it| matches!(it, Ok(true)))
+    };
     if cluster.view().table.has_readmitted() {
         let deadline = Instant::now() + PATIENCE;
-        while Instant::now() < deadline && is_refused().await.unwrap_or(false) {
+        while Instant::now() < deadline && is_any_refused().await {
             sleep(CHECK_INTERVAL).await;
         }
     }

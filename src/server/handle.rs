@@ -102,13 +102,12 @@ impl WorkerHandle {
 #[derive(Clone)]
 pub(crate) struct LoopbackConnector {
     server: Arc<Server>,
-    handle: WorkerHandle,
+    handles: Vec<WorkerHandle>,
 }
 
 impl LoopbackConnector {
-    /// Creates a connector whose connections this worker serves.
-    pub(super) fn new(server: Arc<Server>, handle: WorkerHandle) -> Self {
-        LoopbackConnector { server, handle }
+    pub(super) fn new(server: Arc<Server>, handles: Vec<WorkerHandle>) -> Self {
+        LoopbackConnector { server, handles }
     }
 
     /// Opens a new connection, served by the first worker.
@@ -116,6 +115,15 @@ impl LoopbackConnector {
     /// # Errors
     /// There are no file descriptors left, or the server is stopping.
     pub(crate) fn connect(&self) -> std::io::Result<UnixStream> {
+        self.connect_to(&self.handles[0])
+    }
+
+    /// Does the same for each worker.
+    pub(crate) fn connect_to_each(&self) -> impl Iterator<Item = std::io::Result<UnixStream>> {
+        self.handles.iter().map(|handle| self.connect_to(handle))
+    }
+
+    fn connect_to(&self, handle: &WorkerHandle) -> std::io::Result<UnixStream> {
         if !Purpose::Shared.has_room() {
             return Err(rustix::io::Errno::MFILE.into());
         }
@@ -124,7 +132,7 @@ impl LoopbackConnector {
         theirs.set_nonblocking(true)?;
         let client = Client::inner(self.server.now_us() / 1000);
         let stream = StdStream::Unix(theirs);
-        let taken = self.handle.take(Arrival::New { stream, client, restricted: false });
+        let taken = handle.take(Arrival::New { stream, client, restricted: false });
         taken.map_err(|_| std::io::Error::other("the worker has no room or has stopped"))?;
         Ok(ours)
     }

@@ -79,7 +79,7 @@ pub(crate) fn start_on<S: Service>(
 ) -> Result<Running> {
     server.set_addr(listeners.addr);
     let handles: Arc<[WorkerHandle]> = (0..server.workers).map(|_| WorkerHandle::new()).collect();
-    let loopback = LoopbackConnector::new(server.clone(), handles[0].clone());
+    let loopback = LoopbackConnector::new(server.clone(), handles.to_vec());
     let tls_listeners = std::mem::take(&mut listeners.tls);
     let listeners = Arc::new(listeners);
     server.attendant.get_or_init(|| Box::new(Attendant::new(&server, &listeners, handles.clone())));
