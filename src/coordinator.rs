@@ -46,6 +46,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The service of a coordinator. Each worker has its own links to every node.
+#[derive(Clone)]
 pub(crate) struct Coordinator {
     router: Rc<Router>,
 }

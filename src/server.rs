@@ -23,6 +23,7 @@ pub(crate) mod local;
 mod metadata;
 mod moderation;
 mod pending;
+mod purge;
 pub(crate) mod replicas;
 mod replies;
 mod saving;
@@ -33,6 +34,7 @@ mod tls;
 mod upkeep;
 mod workers;
 
+pub(crate) use dispatch::wait::Wait;
 pub(crate) use dispatch::{BATCH_MAX, Call, Outcome, Service};
 pub(crate) use handle::LoopbackConnector;
 pub(crate) use input::Usage;

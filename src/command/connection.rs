@@ -81,7 +81,7 @@ pub(super) fn monitor(
         let is_cluster = args.len() == 2 && args.is(1, "CLUSTER");
         return Err(if is_cluster { NO_PEERS } else { Error::arity("monitor") });
     }
-    if cx.session.in_exec {
+    if cx.session.execution.in_exec {
         return Err(Error::new("ERR MONITOR isn't allowed for DENY BLOCKING client"));
     }
     // As in Redis, a second MONITOR gets no reply.
@@ -142,7 +142,7 @@ fn authenticate(cx: &mut Context<'_, '_>, user: &[u8], password: &[u8]) -> Resul
     let done = log_in(cx, user, password);
     if done == Err(WRONGPASS) {
         cx.session.note_failed_login(cx.server);
-        let context = if cx.session.in_exec { "multi" } else { "toplevel" };
+        let context = if cx.session.execution.in_exec { "multi" } else { "toplevel" };
         cx.server.log_refusal((user, &cx.session.client), ("auth", b"AUTH"), context);
     }
     done

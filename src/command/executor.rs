@@ -40,7 +40,7 @@ impl Actor {
             writer: match caching {
                 Some(caching) => caching.follower.client.id,
                 // A later command of a transaction may be CLIENT TRACKING.
-                None if session.in_exec => session.client.id,
+                None if session.execution.in_exec => session.client.id,
                 None => 0,
             },
             reader: caching.and_then(|caching| caching.reader(spec)),

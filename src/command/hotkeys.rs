@@ -22,8 +22,9 @@ pub(super) fn run_measured(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     // As in Redis, a script counts as one command. Most commands without keys come from other members, not from clients.
-    let counts =
-        !cx.session.in_script && !cx.session.is_import() && found.row.keys.first(args).is_some();
+    let counts = !cx.session.execution.in_script
+        && !cx.session.is_import()
+        && found.row.keys.first(args).is_some();
     let (started, before) = (Timestamp::now(), reply.out.len());
     let result = (found.row.run.handler)(cx, args, reply);
     if counts && let Some(store) = &cx.server.store {

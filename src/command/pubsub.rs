@@ -41,7 +41,7 @@ fn begin(cx: &mut Context<'_, '_>, args: Args<'_>, reply: &mut Reply<'_>, topic:
 fn write_messages(cx: &mut Context<'_, '_>, reply: &mut Reply<'_>) {
     let client = &cx.session.client;
     // A coordinator has to wait for the nodes first, and the replies of a transaction are elements of an array.
-    let is_next = cx.keyspace.store().is_some() && !cx.session.in_exec;
+    let is_next = cx.keyspace.store().is_some() && !cx.session.execution.in_exec;
     if is_next && client.has_pushed() && !cx.session.is_monitoring() {
         client.take_pushed(reply.out);
         cx.session.exposure.bits |= Exposure::PUSHED;
@@ -59,7 +59,7 @@ fn end(cx: &mut Context<'_, '_>, args: Args<'_>, reply: &mut Reply<'_>, topic: T
         // A node's transaction does not wait until other nodes know of the end. A coordinator's does, as its own messages
         // may be in flight. But these can follow the reply, and in RESP2 they would be taken for the next one.
         let ends_at_once = cx.keyspace.store().is_some() || cx.session.proto() == Proto::Resp2;
-        if cx.session.in_exec && ends_at_once {
+        if cx.session.execution.in_exec && ends_at_once {
             cx.server.relayed.dismiss(&[(topic, name.clone())], cx.session.client.id);
         }
         write_messages(cx, reply);
@@ -93,7 +93,7 @@ pub(super) fn ssubscribe(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    if cx.session.in_exec {
+    if cx.session.execution.in_exec {
         return Err(Error::new("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
     }
     begin(cx, args, reply, Topic::Shard);
@@ -149,8 +149,10 @@ pub(super) fn publish(
     let (channel, message) = (args.at(1), args.at(2));
     // On a cluster's node, scripts and transactions may use channels of other nodes. They cannot wait for these, so the
     // reply counts nobody. Their connection waits, before it sends that reply.
-    if cx.session.in_exec && cx.server.member().is_some_and(|own| !own.has_slot(slot_of(channel))) {
-        let publications = cx.session.publications.get_or_insert_default();
+    if cx.session.execution.in_exec
+        && cx.server.member().is_some_and(|own| !own.has_slot(slot_of(channel)))
+    {
+        let publications = cx.session.at_node.publications.get_or_insert_default();
         publications.send(&cx.server.relayed.outbox, channel, message)?;
         if !cx.session.is_paused() {
             cx.session.pause(Publications::PAUSE);
@@ -160,8 +162,8 @@ pub(super) fn publish(
     }
     // The nodes of a fixed list do not know each other, so there the coordinator of the script passes it on.
     let is_foreign = |own: &RangeInclusive<u16>| !own.contains(&slot_of(channel));
-    if cx.session.in_exec && cx.session.slots().is_some_and(is_foreign) {
-        cx.session.publications.get_or_insert_default().hand_back(channel, message)?;
+    if cx.session.execution.in_exec && cx.session.slots().is_some_and(is_foreign) {
+        cx.session.at_node.publications.get_or_insert_default().hand_back(channel, message)?;
         reply.int(0);
         return Ok(());
     }
@@ -173,7 +175,7 @@ pub(super) fn publish(
 /// coordinator to pass on must precede the reply, or a broken link could deliver the reply alone.
 #[inline]
 pub(crate) fn hand_back(session: &mut Session, reply: &mut Reply<'_>, start: usize) {
-    if let Some(publications) = &mut session.publications {
+    if let Some(publications) = &mut session.at_node.publications {
         publications.insert_handed_back(reply.out, start);
     }
 }

@@ -95,7 +95,7 @@ pub(super) fn wait(
 ) -> Result<(), Error> {
     let request = ReplicaWait::parse(cx.server, args)?;
     // The writes of a transaction or script reach the log only at its end.
-    let runs_by_itself = !cx.session.in_exec && !cx.server.scripts.running.is_on();
+    let runs_by_itself = !cx.session.execution.in_exec && !cx.server.scripts.running.is_on();
     let log = runs_by_itself && cx.server.node().is_some_and(|node| node.log.is_synced());
     request.answer(Copies { log, standby: false }, reply);
     Ok(())

@@ -29,10 +29,10 @@ use super::plan::merge::{Join, merged};
 use super::plan::users::{NOT_ENFORCED, as_user, carried};
 use super::plan::{self, Envelope, Part, Planned, Stop};
 use super::router::LinkChoice;
-use super::router::scheduler::Role;
-use super::router::scripts::{self, Lookup};
+use super::router::scheduler::member::Role;
+use super::router::scope::Scope;
+use super::router::scripts;
 use super::router::waiting::Request;
-use super::transaction::queue;
 use crate::cluster::slot_of;
 use crate::command::{
     Context, Found, Group, Merge, Route, Runner, Runs, flag, is_used_as_replica, queued,
@@ -40,51 +40,16 @@ use crate::command::{
 };
 use crate::config::{Setting, SyncPolicy};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
-use crate::server::{Call, Outcome, Queue, Replies, Service, Usage};
+use crate::server::{Call, Outcome, Queue, Replies, Service, Usage, Wait};
 use crate::stats::Timestamp;
 use crate::store::Keyspace;
 use bytes::Bytes;
 use export::Nodes;
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::cell::RefCell;
 
 /// After so many requests on links of a higher class than they need, a client waits for its replies once. A client that
 /// always has some pending would otherwise stay on those links for good.
 const RAISED_MAX: u16 = 1024;
-
-/// What a request waits for while its connection retries it. A coordinator keeps nothing else in [`Call::pending`].
-enum Retry {
-    /// A primary for one of its slots, since its first attempt.
-    Slots { since: Timestamp },
-    /// Scripts that this coordinator does not know.
-    Scripts(Vec<Rc<Lookup>>),
-    /// PING: invalidations that nodes may have sent. True when they have arrived.
-    Invalidations(Rc<Cell<bool>>),
-    /// The replies of the other coordinators.
-    Peers(peers::Task<Vec<peers::Answer>>),
-    /// The decision of the leader.
-    Leader(peers::Task<leaving::Answer>),
-    /// EXEC: nodes that are executing parts of it. The size of its queue includes `counted` bytes for them.
-    Stages { since: Timestamp, stages: unlocked::stages::Stages, counted: usize },
-    /// EXEC: its transaction across nodes.
-    Commit { since: Timestamp, result: queue::Awaited },
-}
-
-impl Retry {
-    /// Returns the state of a request, or `None` at its first attempt.
-    fn of<'a>(call: &'a Call<'_>) -> Option<&'a Retry> {
-        call.pending.as_ref()?.downcast_ref()
-    }
-
-    fn take(call: &mut Call<'_>) -> Option<Retry> {
-        call.pending.take()?.downcast().ok().map(|retry| *retry)
-    }
-
-    /// Keeps this for the next attempt.
-    fn keep(self, call: &mut Call<'_>) {
-        *call.pending = Some(Box::new(self));
-    }
-}
 
 /// Switches a client from its `current` links to others. Returns false while replies are pending, whose requests the
 /// next one could overtake.
@@ -110,13 +75,14 @@ impl Coordinator {
         matches!(self.router.node_of(&self.router.routes(), slot), Err(Stop::Wait))
     }
 
-    /// Forwards a request whose keys or channel are in one slot, and its reply, without changes.
+    /// Forwards a request for one node, and its reply, without changes. Without a `slot` of that node, the request's keys
+    /// must be in one slot.
     pub(crate) fn forward(
         &self,
         call: &mut Call<'_>,
         found: Found,
         args: Args<'_>,
-        route_key: u64,
+        slot: Option<u16>,
     ) -> Outcome {
         let class = self.class_of(call, found, args);
         if !Self::is_in_turn(call, class) {
@@ -132,38 +98,21 @@ impl Coordinator {
                 return Outcome::Wait;
             }
         }
-        let mut since = call.started;
-        let slot = if Self::has_one_key(found) {
-            route_key as u16
-        } else if found.row.route == Route::Channel {
-            since = Self::first_try(call);
-            slot_of(args.at(1))
-        } else if call.server.store.is_some() {
-            // A standby passes a read on to its primary, and has chosen the slot.
-            since = Self::first_try(call);
-            route_key as u16
-        } else {
-            since = Self::first_try(call);
-            match plan::one_slot(found, args) {
-                Ok(slot) => slot,
-                // Its keys are on one node, or it would not have got here.
-                Err(error) if error == Error::CROSS_SLOT && self.router.has_transactions() => {
-                    found.row.keys.first(args).map_or(0, slot_of)
-                }
-                Err(_) if found.row.apart.is_some() => {
-                    let planned = self.router.plan(class, found, call.session.db(), args);
-                    return self.run_plan(call, found, args, since, planned);
-                }
-                Err(error) => return call.reject_request(error),
+        let slot = match slot.map_or_else(|| plan::one_slot(found, args), Ok) {
+            Ok(slot) => slot,
+            Err(_) if found.row.apart.is_some() => {
+                let planned = self.router.plan(class, found, call.session.db(), args);
+                return self.run_plan(call, found, args, planned);
             }
+            Err(error) => return call.reject_request(error),
         };
         let routes = self.router.routes();
         let node = match self.router.node_of(&routes, slot) {
             Ok(node) => node,
-            Err(Stop::Wait) => return self.wait_for_one(call, found, args, since),
+            Err(Stop::Wait) => return self.wait_for_one(call, found, args),
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };
-        let link = routes.link(node, call.session.proto(), call.session.link_class);
+        let link = routes.link(node, call.session.proto(), call.session.routing.link_class);
         if !link.accepts() {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
@@ -213,37 +162,36 @@ impl Coordinator {
     fn reads_apart(&self, call: &Call<'_>) -> bool {
         let (config, session) = (&call.server.config, &*call.session);
         if call.replies.borrow().waiting() > 0 {
-            return session.link_class == Class::Reads;
+            return session.routing.link_class == Class::Reads;
         }
         let syncs = || config.choice_of::<SyncPolicy>(Setting::Appendfsync) == SyncPolicy::Always;
-        session.in_flight.only_reads && (self.router.has_pairs() || syncs())
+        session.routing.only_reads && (self.router.has_pairs() || syncs())
     }
 
-    /// Returns whether a request of this class may be sent now, on the links of `Session::link_class`. While replies are
+    /// Returns whether a request of this class may be sent now, on the links of `Routing::link_class`. While replies are
     /// pending, a client stays on its links, so that no request overtakes another. It only waits to go up in rank.
     #[inline]
     fn is_in_turn(call: &mut Call<'_>, class: Class) -> bool {
         let session = &mut *call.session;
-        if session.link_class == class {
+        if session.routing.link_class == class {
             return true;
         }
         if call.replies.borrow().waiting() == 0 {
-            (session.link_class, session.in_flight.raised) = (class, 0);
+            (session.routing.link_class, session.routing.raised) = (class, 0);
             return true;
         }
         let may_stay =
-            class.rank() < session.link_class.rank() && session.in_flight.raised < RAISED_MAX;
-        session.in_flight.raised += u16::from(may_stay);
+            class.rank() < session.routing.link_class.rank() && session.routing.raised < RAISED_MAX;
+        session.routing.raised += u16::from(may_stay);
         may_stay
     }
 
-    /// Executes a plan for a request that was first tried at `since`.
+    /// Executes a plan, or makes the request wait for one.
     fn run_plan(
         &self,
         call: &mut Call<'_>,
         found: Found,
         args: Args<'_>,
-        since: Timestamp,
         planned: Result<Planned, Stop>,
     ) -> Outcome {
         let done = planned.and_then(|planned| {
@@ -251,7 +199,7 @@ impl Coordinator {
         });
         match done {
             Ok(outcome) => outcome,
-            Err(Stop::Wait) => self.wait_for_one(call, found, args, since),
+            Err(Stop::Wait) => self.wait_for_one(call, found, args),
             Err(Stop::Fail(error)) if error == Error::CLUSTER_DOWN => call.reject_request(error),
             Err(Stop::Fail(error)) => call.refuse(error),
         }
@@ -259,21 +207,15 @@ impl Coordinator {
 
     /// Makes a request wait for its slots. One without keys may concern all of them, as SWAPDB does, so later requests
     /// of its client wait as well.
-    fn wait_for_one(
-        &self,
-        call: &mut Call<'_>,
-        found: Found,
-        args: Args<'_>,
-        since: Timestamp,
-    ) -> Outcome {
+    fn wait_for_one(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         // The queue of the router knows no users.
         if found.row.keys.first(args).is_none() || carried(call.session, found).is_some() {
-            return self.try_later(call, since);
+            return self.try_later(call);
         }
         if self.router.has_pairs() {
             // In the queue, it would hold the slots of other nodes for as long as a takeover lasts.
             if !Self::has_one_key(found) {
-                return self.try_later(call, since);
+                return self.try_later(call);
             }
             if self.router.is_waiting_full() || !call.server.lets_requests_wait() {
                 return call.reject_request(Error::CLUSTER_DOWN);
@@ -281,32 +223,25 @@ impl Coordinator {
         }
         let short = found.row.is_reply_short(args);
         let (args, db) = (args.to_owned(), call.session.db());
-        let class = call.session.link_class;
+        let class = call.session.routing.link_class;
         let caller = Caller::reserve(call, found.id, args.memory(), short);
         self.router.wait(caller, Request { found, args, db, class });
         Outcome::Pending
     }
 
-    /// Returns when a request was first tried. It may be one that the connection retries.
-    fn first_try(call: &mut Call<'_>) -> Timestamp {
-        match Retry::take(call) {
-            Some(Retry::Slots { since }) => since,
-            _ => call.started,
-        }
-    }
-
     /// Makes the connection retry a request when the table changes, because one of its slots has no primary now.
-    fn try_later(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
-        if self.router.is_overdue(since, Timestamp::now()) {
+    fn try_later(&self, call: &mut Call<'_>) -> Outcome {
+        if self.router.is_overdue(call.first_try(), Timestamp::now()) {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
-        self.await_table(call, since)
+        self.await_table(call)
     }
 
     /// Makes the connection retry a request when the table changes, or when it is overdue.
-    fn await_table(&self, call: &mut Call<'_>, since: Timestamp) -> Outcome {
+    fn await_table(&self, call: &mut Call<'_>) -> Outcome {
+        let since = call.first_try();
         self.router.await_table(call.session.client.clone(), since);
-        Retry::Slots { since }.keep(call);
+        *call.wait = Wait::Primary { since };
         Outcome::Wait
     }
 
@@ -356,7 +291,7 @@ impl Coordinator {
                     let bytes = parts.iter().map(Part::memory).sum();
                     let short = found.row.is_reply_short(args);
                     let caller = Caller::reserve(call, found.id, bytes, short);
-                    let choice = LinkChoice::of(&caller, call.session.link_class);
+                    let choice = LinkChoice::of(&caller, call.session.routing.link_class);
                     let sink = Sink::Client(caller, join);
                     if found.runner == Runner::Save {
                         self.router.scatter_apart(sink, choice, parts);
@@ -390,13 +325,24 @@ impl Coordinator {
         {
             return outcome;
         }
+        let scope =
+            if found.is_single_key { Ok(Scope::OneSlot) } else { self.router.scope(found, args) };
+        let is_one_node = matches!(scope, Ok(Scope::OneNode(_)));
         if !found.is_single_key
-            && let Some(outcome) = self.execute_across(call, found, args)
+            && let Some(outcome) = self.execute_across(call, (found, args), scope)
         {
             return outcome;
         }
         match found.row.route {
-            Route::OneSlot | Route::Channel => self.forward(call, found, args, route_key),
+            // A standby that passes a read on to its primary has chosen the slot.
+            Route::OneSlot if Self::has_one_key(found) || call.server.store.is_some() => {
+                self.forward(call, found, args, Some(route_key as u16))
+            }
+            Route::OneSlot => {
+                let first = found.row.keys.first(args).filter(|_| is_one_node);
+                self.forward(call, found, args, first.map(slot_of))
+            }
+            Route::Channel => self.forward(call, found, args, Some(slot_of(args.at(1)))),
             Route::Watch => self.watch(call, found, args),
             Route::Track => self.track(call, found, args),
             Route::Subscribe => self.subscribe(call, found, args),
@@ -421,12 +367,11 @@ impl Coordinator {
                 if found.row.group == Group::Pubsub
                     && is_used_as_replica(call.server, call.session) =>
             {
-                self.run_plan(call, found, args, call.started, Ok(Planned::Local))
+                self.run_plan(call, found, args, Ok(Planned::Local))
             }
             // EXEC gets here only without MULTI.
             Route::Local | Route::Transaction => {
-                let since = Self::first_try(call);
-                self.run_plan(call, found, args, since, Ok(Planned::Local))
+                self.run_plan(call, found, args, Ok(Planned::Local))
             }
             Route::LocalAndNodes(_) if found.runner == Runner::EditSettings => self
                 .configure_standbys(call, args)
@@ -446,9 +391,9 @@ impl Coordinator {
         if !Self::is_in_turn(call, class) || names_scripts && self.learn(call, args.from(2)) {
             return Outcome::Wait;
         }
-        let since = Self::first_try(call);
-        let planned = self.router.plan(call.session.link_class, found, call.session.db(), args);
-        self.run_plan(call, found, args, since, planned)
+        let planned =
+            self.router.plan(call.session.routing.link_class, found, call.session.db(), args);
+        self.run_plan(call, found, args, planned)
     }
 }
 
@@ -481,7 +426,7 @@ impl Service for Coordinator {
             }
             // Scripts keep their order themselves.
             if found.row.run.runs.is_none() {
-                if Self::prefers_batch(call) && self.may_queue(call, found, args) {
+                if Self::prefers_batch(call) && Self::may_queue(call, found, args) {
                     return self.queue_request(call, (found, args), Role::Transaction);
                 }
                 if !self.keeps_order(call, std::iter::once((found, args))) {
@@ -495,16 +440,14 @@ impl Service for Coordinator {
         self.execute_by_links(call, found, args, route_key)
     }
 
-    fn execute_queue(&self, (): &mut (), call: &mut Call<'_>, queue: Queue) -> Outcome {
-        let queue = match self.queue_exec(call, queue) {
-            Ok(outcome) => return outcome,
-            Err(queue) => queue,
-        };
-        if order::is_at_stake(call) && !self.keeps_order(call, queued(&queue)) {
-            call.session.queue = Some(Box::new(queue));
+    fn execute_queue(&self, (): &mut (), call: &mut Call<'_>, queue: &mut Queue) -> Outcome {
+        if let Some(outcome) = self.queue_exec(call, queue) {
+            return outcome;
+        }
+        if order::is_at_stake(call) && !self.keeps_order(call, queued(queue)) {
             return Outcome::Wait;
         }
-        let turns = queued(&queue).any(|(found, _)| found.row.route == Route::Track);
+        let turns = queued(queue).any(|(found, _)| found.row.route == Route::Track);
         if turns || call.session.caching.is_some() {
             return self.exec_tracked(call, queue, turns);
         }

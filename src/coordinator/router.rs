@@ -40,6 +40,7 @@ use bytes::Bytes;
 use returned::Returned;
 use routes::Routes;
 use scheduler::Scheduler;
+use scheduler::member::{Condition, Executed, Member, Mode, Recipient, Role, Single, Work};
 use scripts::Lookups;
 use std::cell::{Ref, RefCell};
 use std::collections::HashMap;
@@ -169,6 +170,22 @@ impl Router {
     /// Returns the router with the links of all clients.
     pub(super) fn shared(self: &Rc<Self>) -> Rc<Self> {
         self.shared.upgrade().unwrap_or_else(|| self.clone())
+    }
+
+    /// Queues a request that is a batch of its own. Its result arrives even if the client leaves.
+    pub(super) fn transact(
+        self: &Rc<Self>,
+        origin: (Arc<Client>, Mode),
+        work: Work,
+        condition: Condition,
+    ) -> impl Future<Output = Executed> + use<> {
+        let (result, receiver) = oneshot::channel();
+        let recipient =
+            Recipient::Task(Box::new(Single { router: self.clone(), condition, result }));
+        self.shared()
+            .scheduler
+            .push(Member::new(origin, work, Role::Single, recipient), &self.server);
+        async { receiver.await.unwrap_or_else(|_| Err(Error::STOPPING.into())) }
     }
 
     /// Returns the server of this coordinator.

@@ -6,7 +6,7 @@
 use crate::command::cold::{needed_values, returning_bytes};
 use crate::command::{Found, flag, stored_bytes};
 use crate::resp::{Args, Error};
-use crate::server::{Call, Session};
+use crate::server::{Call, Wait};
 use crate::state::{DiskNeed, NodeHandle};
 use crate::store::{Keyspace, Reading, Store};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) fn must_wait(
         && !store.tier.is_eager()
         && keyspace.is_hot(db, args.at(1), only_reads);
     let has_room = || row.run.growth.is_none() && store.has_headroom(stored_bytes(row, args));
-    if is_hot && (!row.has(flag::DENYOOM) || has_room() && call.session.disk.is_none()) {
+    if is_hot && (!row.has(flag::DENYOOM) || has_room() && call.session.at_node.disk.is_none()) {
         return Ok(false);
     }
     must_all_wait(node, call, keyspace, std::iter::once((db, (found, args))))
@@ -47,14 +47,14 @@ pub(super) fn must_all_wait<'a>(
     keyspace: &mut Keyspace<'_>,
     requests: impl Iterator<Item = Request<'a>> + Clone,
 ) -> Result<bool, Error> {
-    let (store, session) = (&node.store, &mut *call.session);
-    let has_had_room = session.disk.as_ref().is_some_and(|it| it.has_had_room());
+    let store = &node.store;
+    let has_had_room = call.session.at_node.disk.as_ref().is_some_and(|it| it.has_had_room());
     if store.tier.is_eager() && !has_had_room {
         let mut keys = requests.clone().flat_map(|(db, (found, args))| {
             found.row.keys.positions(args).map(move |at| (db, args.at(at)))
         });
         if keys.any(|(db, key)| keyspace.is_resident(db, key)) {
-            session.disk.get_or_insert_default().begin(store, DiskNeed::Room(0));
+            await_disk(call, DiskNeed::Room(store.clone(), 0));
             return Ok(true);
         }
     }
@@ -62,13 +62,13 @@ pub(super) fn must_all_wait<'a>(
     let returning = match returning_bytes(keyspace, writes) {
         Ok(bytes) => bytes,
         // These keys have fitted elsewhere.
-        Err(_) if session.is_import() => 0,
+        Err(_) if call.session.is_import() => 0,
         Err(error) => {
-            session.disk.iter_mut().for_each(|disk| disk.note_passed());
+            call.session.at_node.disk.iter_mut().for_each(|disk| disk.note_passed());
             return Err(error);
         }
     };
-    if awaits_values(store, session, keyspace, requests.clone()) {
+    if awaits_values(store, call, keyspace, requests.clone()) {
         return Ok(true);
     }
     // What does not fit at once goes to disk again while the request runs.
@@ -77,7 +77,7 @@ pub(super) fn must_all_wait<'a>(
         let row = found.row;
         if row.has(flag::DENYOOM)
             || row.run.runs.is_some() && !row.has(flag::READONLY)
-            || session.is_import()
+            || call.session.is_import()
         {
             let selected = std::mem::replace(&mut keyspace.db, db);
             let is_locked = row
@@ -96,19 +96,25 @@ pub(super) fn must_all_wait<'a>(
         }
     }
     if let Some(bytes) = bytes.filter(|&bytes| !has_had_room && store.should_await_room(bytes)) {
-        session.disk.get_or_insert_default().begin(store, DiskNeed::Room(bytes));
+        await_disk(call, DiskNeed::Room(store.clone(), bytes));
         return Ok(true);
     }
-    session.disk.iter_mut().for_each(|disk| disk.note_passed());
+    call.session.at_node.disk.iter_mut().for_each(|disk| disk.note_passed());
     // Many clients may have waited for the same room.
     keyspace.await_disk(0);
     Ok(false)
 }
 
+fn await_disk(call: &mut Call<'_>, need: DiskNeed) {
+    // A connection without this state would not look for the need.
+    call.session.at_node.disk.get_or_insert_default();
+    *call.wait = Wait::Disk(Box::new(need));
+}
+
 /// Returns whether some requests must wait for cold values. Otherwise their session keeps the values for them.
 fn awaits_values<'a>(
     store: &Arc<Store>,
-    session: &mut Session,
+    call: &mut Call<'_>,
     keyspace: &mut Keyspace<'_>,
     requests: impl Iterator<Item = Request<'a>> + Clone,
 ) -> bool {
@@ -116,9 +122,12 @@ fn awaits_values<'a>(
     if values.is_empty() {
         return false;
     }
-    let (disk, (reading, rest)) = (session.disk.get_or_insert_default(), Reading::of(values));
+    let (disk, (reading, rest)) =
+        (call.session.at_node.disk.get_or_insert_default(), Reading::of(values));
     let Some(reads) = reading.finished_reads() else {
-        disk.await_values(store, reading);
+        if let Some(reading) = disk.await_values(reading) {
+            await_disk(call, DiskNeed::Values(store.clone(), reading));
+        }
         return true;
     };
     // A key should not vanish between two commands of a transaction, so it is evicted before the first.

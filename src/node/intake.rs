@@ -46,9 +46,9 @@ fn apply(
     let is_current = node.intake.renew(token, |importer| importer.running += 1)?;
     call.now = call.now.min(from_unix(time as u64));
     // As in a transaction, a command that could block does not.
-    call.session.in_exec = found.row.run.wait.is_some();
+    call.session.execution.in_exec = found.row.run.wait.is_some();
     let outcome = is_current.then(|| run(call, found, command));
-    call.session.in_exec = false;
+    call.session.execution.in_exec = false;
     node.intake.renew(token, |importer| importer.running = importer.running.saturating_sub(1)).ok();
     outcome.ok_or(NO_INTAKE)
 }

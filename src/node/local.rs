@@ -10,9 +10,9 @@ use crate::command::{self, Found, Route, Runs, flag, knows_script, queued, scrip
 use crate::coordinator::{Coordinator, Place};
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::server::local::{LocalNode, LocalNodes};
-use crate::server::{Call, Outcome, Queue, Service, Usage, for_keeping};
+use crate::server::{Call, Outcome, Queue, Service, Usage, Wait, for_keeping};
 use crate::slot::{SLOTS, slot_of};
-use crate::state::{Atomicity, Exposure, Trial};
+use crate::state::{Atomicity, Exposure, InFlight, Trial};
 use crate::stats::Timestamp;
 use crate::store::slot_in;
 use std::cell::{Cell, OnceCell};
@@ -74,7 +74,7 @@ fn at<'c>(node: &'c LocalNode, call: &'c mut Call<'_>) -> Call<'c> {
         now,
         started,
         stats: &node.stats,
-        pending: call.pending,
+        wait: call.wait,
     }
 }
 
@@ -110,22 +110,29 @@ impl Local {
     #[inline(always)]
     fn is_in_turn(&self, call: &Call<'_>) -> bool {
         call.replies.borrow().waiting() == 0
-            || call.session.in_flight.remote_by == Some(self.coordinator.router().table_number())
+            || call.session.routing.in_flight
+                == InFlight::Remote(self.coordinator.router().table_number())
     }
 
-    /// Returns whether a request must take a link: the coordinator has begun with it, it is not a client's, or the node
-    /// has been told on its own port to delay or show what arrives there.
+    /// Returns whether a request must take a link: the coordinator has begun with it or wants to begin a batch with it, it
+    /// is not a client's, or the node has been told on its own port to delay or show what arrives there.
     #[inline(always)]
-    fn needs_link(&self, call: &Call<'_>, index: usize) -> bool {
+    fn needs_link(&self, call: &Call<'_>, index: usize, is_script: bool) -> bool {
         let (Node { node, .. }, session) = (&self.executor(index).node, &*call.session);
-        call.pending.is_some()
-            || session.in_flight.needs_links || session.is_internal()
+        // Whether a script is better off in a batch depends on its last run.
+        let is_free = call.wait.is_nothing() || is_script && matches!(call.wait, Wait::Order);
+        // A write at another node must wait until this one is confirmed, which only a reply from a link tells.
+        let needs_confirmation = || {
+            call.server.atomicity() == Atomicity::Strict
+                && self.coordinator.router().sole().is_none()
+        };
+        !is_free
+            || session.is_internal()
             || session.client.is_inner()
             || node.intake.is_on()
             || node.server.pause.is_known()
             || !node.server.monitors.is_empty()
-// A write at another node must wait until this one is confirmed, which only a reply from a link tells.
-|| node.replication.is_holding() && call.server.atomicity() == Atomicity::Strict && self.coordinator.router().sole().is_none()
+            || node.replication.is_holding() && needs_confirmation()
     }
 
     /// Returns whether a node has the code that a request runs, if it runs any. The coordinator finds unknown scripts.
@@ -179,7 +186,7 @@ impl Local {
                 return outcome;
             }
             Outcome::Wait => {
-                call.session.in_flight.waited_at |= local.bit;
+                call.session.routing.waited_at |= local.bit;
                 return outcome;
             }
         };
@@ -250,26 +257,40 @@ impl Local {
         found: Found,
         args: Args<'_>,
     ) -> Option<Outcome> {
-        if !self.coordinator.may_try_locally(call, found, args)
-            || !self.has_code(call, index, found, args)
-        {
+        let trial = self.coordinator.local_trial(call, found, args)?;
+        if !self.has_code(call, index, found, args) {
             return None;
         }
-        call.session.in_flight.prefers_batch = false;
-        let may_return = call.server.atomicity() != Atomicity::Node;
-        call.session.trial = if may_return { Trial::Running } else { Trial::Executed };
+        call.session.execution.trial = trial;
         let outcome = self.execute_at((held, index), call, (found, args, 0));
-        if std::mem::replace(&mut call.session.trial, Trial::Executed) == Trial::Returned {
+        if std::mem::replace(&mut call.session.execution.trial, Trial::Executed) == Trial::Returned
+        {
             self.coordinator.note_returned(found, args);
             return None;
         }
         outcome
     }
 
+    /// Returns whether a local node may execute a whole transaction.
+    fn admits_all<'a>(
+        &'a self,
+        (held, index): (&mut Held<'a>, usize),
+        call: &Call<'_>,
+        queue: &Queue,
+    ) -> bool {
+        let Some(member) = &self.executor(index).node.member else { return false };
+        let guard = &mut self.enter(held, index).guard;
+        // Only the primary of the watched keys knows whether they have changed.
+        let mut watched = call.session.watching.iter().flat_map(|it| &it.keys);
+        queued(queue).all(|(found, args)| self.has_code(call, index, found, args))
+            && member.admit_all(guard, call.session, queued(queue)).is_ok()
+            && watched.all(|(_, key)| member.admit_slot(guard, call.session, slot_of(key)).is_ok())
+    }
+
     /// Tells local nodes that the client's request waits for their locks no longer. They would keep slots free for it.
     #[cold]
     fn withdraw(&self, call: &mut Call<'_>) {
-        let bits = std::mem::take(&mut call.session.in_flight.waited_at);
+        let bits = std::mem::take(&mut call.session.routing.waited_at);
         let nodes = self.nodes.all().iter().filter(|node| node.bit & bits != 0);
         nodes.for_each(|node| node.handle.ledger.withdraw(call.session.client.id));
     }
@@ -282,7 +303,7 @@ impl Local {
         is_remote: bool,
         execute: impl FnOnce(&mut Call<'_>) -> Outcome,
     ) -> Outcome {
-        if call.session.in_flight.waited_at != 0 {
+        if call.session.routing.waited_at != 0 {
             self.withdraw(call);
         }
         let may_be_passed = is_remote
@@ -291,10 +312,15 @@ impl Local {
             && call.server.atomicity() != Atomicity::Strict;
         let outcome = execute(call);
         if !matches!(outcome, Outcome::Done { .. }) {
-            let in_flight = &mut call.session.in_flight;
-            in_flight.remote_by =
-                (may_be_passed && !in_flight.are_scripts && !in_flight.are_queued)
-                    .then(|| self.coordinator.router().table_number());
+            let in_flight = &mut call.session.routing.in_flight;
+            match *in_flight {
+                InFlight::Scripts | InFlight::Queued => {}
+                _ if may_be_passed => {
+                    *in_flight = InFlight::Remote(self.coordinator.router().table_number())
+                }
+                InFlight::Remote(_) => *in_flight = InFlight::Anywhere,
+                InFlight::Anywhere | InFlight::Ordered { .. } => {}
+            }
         }
         outcome
     }
@@ -377,7 +403,7 @@ impl Service for Local {
         };
         let is_script = found.row.run.runs.is_some();
         if let Place::Local(index) = place
-            && !self.needs_link(call, index)
+            && !self.needs_link(call, index, is_script)
         {
             let outcome = match self.is_in_turn(call) {
                 true if is_script => self.try_script((held, index), call, found, *args),
@@ -399,29 +425,35 @@ impl Service for Local {
         })
     }
 
+    fn execute_remotely<'a>(
+        &'a self,
+        held: &mut Held<'a>,
+        call: &mut Call<'_>,
+        found: Found,
+        args: &Args<'_>,
+    ) -> Outcome {
+        held.leave();
+        self.forward(call, false, |call| {
+            self.coordinator.execute_remotely(&mut (), call, found, args)
+        })
+    }
+
     fn execute_queue<'a>(
         &'a self,
         held: &mut Held<'a>,
         call: &mut Call<'_>,
-        queue: Queue,
+        queue: &mut Queue,
     ) -> Outcome {
-        if let Some(index) = self.coordinator.node_of_queue(call, &queue)
-            && !self.needs_link(call, index)
+        if let Some(index) = self.coordinator.node_of_queue(call, queue)
+            && !self.needs_link(call, index, false)
             // Where other nodes take part, it is faster to follow the earlier requests on their link.
             && (self.is_in_turn(call) || held.sole.is_some() || call.session.watching.is_some())
         {
             if !self.is_in_turn(call) {
-                call.session.queue = Some(Box::new(queue));
                 return Outcome::Wait;
             }
-            let guard = &mut self.enter(held, index).guard;
-            let mut watched = call.session.watching.iter().flat_map(|it| &it.keys);
-            if queued(&queue).all(|(found, args)| self.has_code(call, index, found, args))
-                && let Some(member) = &self.executor(index).node.member
-                && member.admit_all(guard, call.session, queued(&queue)).is_ok()
-                // Only the primary of the watched keys knows whether they have changed.
-&& watched.all(|(_, key)| member.admit_slot(guard, call.session, slot_of(key)).is_ok())
-&& let Some(exec) = command::find(b"EXEC")
+            if self.admits_all((held, index), call, queue)
+                && let Some(exec) = command::find(b"EXEC")
             {
                 return self.run(
                     (held, index),
@@ -432,7 +464,7 @@ impl Service for Local {
             }
         }
         held.leave();
-        let is_remote = self.coordinator.router().is_remote(&queue);
+        let is_remote = self.coordinator.router().is_remote(queue);
         self.forward(call, is_remote, |call| self.coordinator.execute_queue(&mut (), call, queue))
     }
 

@@ -61,12 +61,12 @@ impl Node {
         }
         let mut output = Output::with_capacity(64);
         let mut reply = Reply::new(&mut output, Proto::Resp2);
-        call.session.in_exec = true;
+        call.session.execution.in_exec = true;
         let done = number(args.at(2)).and_then(|id| {
             let done = self.follow(call, id, args.inner(3), &mut reply);
             done.inspect_err(|_| self.node.ledger.seal(id))
         });
-        call.session.in_exec = false;
+        call.session.execution.in_exec = false;
         if let Err(error) = done {
             reply.out.clear();
             reply.error(&error);
@@ -104,7 +104,7 @@ impl Node {
                 let run = ledger.open(client.clone(), call.session.gate().ok_or(NO_PARTS)?);
                 // Its requests name their tables themselves.
                 call.session.forget_routes(server);
-                call.session.carries_transactions = true;
+                call.session.at_node.carries_transactions = true;
                 reply.bulk(&Party { node: cluster.id, run, link: client.id }.encode());
                 return Ok(());
             }
@@ -253,7 +253,7 @@ impl Node {
                 batch::count_reply(&self.store, work, (member, db), (found, command))?;
             }
             // A drafted step needs its values now, and the commit reads those again that the bound has no room for.
-            let values = call.session.disk.as_mut().map(|disk| disk.take_current());
+            let values = call.session.at_node.disk.as_mut().map(|disk| disk.take_current());
             work.values.extend(values.iter().flatten().filter(|read| read.has_room()).cloned());
             work.is_read |= !is_queued;
             work.bytes += command.payload_len() + size_of::<Step>();
@@ -302,7 +302,7 @@ async fn review(node: NodeHandle) {
         for due in node.ledger.review(&server.config) {
             let mut session = Session::new(due.client.clone(), server);
             session.stand_in(true);
-            session.in_exec = true;
+            session.execution.in_exec = true;
             let mut unread = Output::default();
             let reply = &mut Reply::new(&mut unread, Proto::Resp2);
             apply::apply(&node, server.stats.worker(0), &mut session, due, UNREAD_BYTES_MAX, reply);

@@ -32,7 +32,7 @@ impl Recording {
         let out = replies.writer();
         let bytes = out.len() - self.start;
         // Messages for other nodes would die with this one, so their script must not pass for complete.
-        let is_kept = bytes <= REPLY_BYTES_MAX && call.session.publications.is_none();
+        let is_kept = bytes <= REPLY_BYTES_MAX && call.session.at_node.publications.is_none();
         node.completions.add(recorder, &out.end(if is_kept { bytes } else { 0 }));
     }
 }
@@ -44,7 +44,7 @@ pub(super) fn register(node: &NodeHandle, call: &mut Call<'_>, id: u64) -> Resul
     // This asks for a round, so that the standby knows the link even if nothing is written.
     spawn_local(node.replication.flush());
     // A script that is sent again may follow one that the previous connection has returned.
-    session.trial = Trial::Returned;
+    session.execution.trial = Trial::Returned;
     Ok(())
 }
 

@@ -19,10 +19,8 @@ use std::sync::Arc;
 /// Returns whether requests that this node has passed on as a standby still lack their replies. Otherwise forgets them.
 #[cold]
 pub(super) fn is_under_way(call: &mut Call<'_>) -> bool {
-    // The request may have waited for the relay before this node took over.
-    *call.pending = None;
-    call.session.has_relayed = call.replies.borrow().waiting() > 0;
-    call.session.has_relayed
+    call.session.at_node.has_relayed = call.replies.borrow().waiting() > 0;
+    call.session.at_node.has_relayed
 }
 
 /// Passes on the messages of a worker's clients.
@@ -106,7 +104,7 @@ impl Relay {
         slot: u16,
     ) -> Outcome {
         let coordinator = self.coordinator();
-        call.session.has_relayed = true;
+        call.session.at_node.has_relayed = true;
         if coordinator.awaits_primary(slot) {
             // This node may be that primary.
             retry_soon(call.session);
@@ -114,7 +112,7 @@ impl Relay {
         } else if found.row.run.wait.is_some() {
             coordinator.execute_by_links(call, found, args, slot.into())
         } else {
-            coordinator.forward(call, found, args, slot.into())
+            coordinator.forward(call, found, args, Some(slot))
         }
     }
 
@@ -124,19 +122,18 @@ impl Relay {
         &self,
         member: &Member,
         call: &mut Call<'_>,
-        queue: Queue,
+        queue: &mut Queue,
     ) -> Option<Outcome> {
         let slot_of = |(found, args): (Found, Args<'_>)| {
             self.slot_to_read(member, call.session, found, args)
                 .filter(|_| !found.row.keys.is_none())
         };
-        let slots: Vec<u16> = queued(&queue).map(slot_of).collect::<Option<_>>()?;
+        let slots: Vec<u16> = queued(queue).map(slot_of).collect::<Option<_>>()?;
         if slots.into_iter().any(|slot| self.coordinator().awaits_primary(slot)) {
             retry_soon(call.session);
-            call.session.queue = Some(Box::new(queue));
             return Some(Outcome::Wait);
         }
-        call.session.has_relayed = true;
+        call.session.at_node.has_relayed = true;
         Some(self.coordinator().execute_queue(&mut (), call, queue))
     }
 
@@ -166,19 +163,16 @@ impl Relay {
             _ => false,
         };
         if !concerns_others {
-            // The channel may have moved here while the request waited for its slot.
-            *call.pending = None;
             return None;
         }
         // Slots may have moved without this node knowing, so messages could be missed.
         if found.row.route == Route::Subscribe && !self.cluster.has_lease() {
-            *call.pending = None;
             return Some(match member.postpones(call.session, &Error::CLUSTER_DOWN) {
                 true => Outcome::Wait,
                 false => call.reject_request(Error::CLUSTER_DOWN),
             });
         }
-        call.session.has_relayed |=
+        call.session.at_node.has_relayed |=
             self.server.node().is_some_and(|it| it.replication.is_standby());
         Some(self.coordinator().execute_by_links(call, found, args, 0))
     }

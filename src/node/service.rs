@@ -103,32 +103,30 @@ impl Service for Node {
         &'a self,
         Held { keyspace: held, guard, .. }: &mut Held<'a>,
         call: &mut Call<'_>,
-        queue: Queue,
+        queue: &mut Queue,
     ) -> Outcome {
         // A local coordinator has asked the fence already.
         if let Some(member) = self.member.as_ref().filter(|_| !call.session.is_local())
-            && let Err(error) = member.admit_all(guard, call.session, queued(&queue))
+            && let Err(error) = member.admit_all(guard, call.session, queued(queue))
         {
             if member.postpones(call.session, &error) {
-                call.session.queue = Some(Box::new(queue));
                 return Outcome::Wait;
             }
             let relay = self.relay.as_ref().filter(|_| error.kind() == ErrorCode::Moved);
             let relayed = relay.and_then(|relay| relay.read_all(member, call, queue));
             return relayed.unwrap_or_else(|| call.reject_request(error));
         }
-        if call.session.has_relayed && relay::is_under_way(call) {
-            call.session.queue = Some(Box::new(queue));
+        if call.session.at_node.has_relayed && relay::is_under_way(call) {
             return Outcome::Wait;
         }
         if self.node.intake.is_on()
-            && let Err(error) = queued(&queue)
+            && let Err(error) = queued(queue)
                 .try_for_each(|(found, args)| intake::admit(&self.node, call, found, args))
         {
             return call.reject_request(error.aborting_exec());
         }
         if let Err(error) = self.node.check_writable(call.server)
-            && queued(&queue).any(|(found, _)| found.row.has(flag::WRITE))
+            && queued(queue).any(|(found, _)| found.row.has(flag::WRITE))
         {
             return call.reject_request(error.aborting_exec());
         }
@@ -257,12 +255,9 @@ impl Node {
                 {
                     return relay.read(call, found, *args, slot);
                 }
-                if call.session.has_relayed {
-                    *call.pending = None;
-                }
                 return call.reject_request(error);
             }
-            if call.session.has_relayed && relay::is_under_way(call) {
+            if call.session.at_node.has_relayed && relay::is_under_way(call) {
                 return Outcome::Wait;
             }
         }
@@ -299,7 +294,7 @@ impl Node {
             }
             return outcome;
         }
-        if found.row.run.wait.is_some() && !call.session.in_exec {
+        if found.row.run.wait.is_some() && !call.session.execution.in_exec {
             keyspace.release();
             return self.execute_or_wait(call, found, *args, route_key);
         }
@@ -357,7 +352,7 @@ impl Node {
 /// Returns whether a script was undone or skipped. It has no record, as the scripts behind it must follow it again.
 #[inline]
 fn is_returned(call: &Call<'_>, found: Found) -> bool {
-    found.action == Action::TryScript && call.session.trial == Trial::Returned
+    found.action == Action::TryScript && call.session.execution.trial == Trial::Returned
 }
 
 /// Refuses a write that the node could not keep.
@@ -389,7 +384,7 @@ fn run(
     blocking::finish(node, &mut cx);
     drop(replies);
     let Err(error) = result else { return Outcome::Done { failed: false } };
-    if std::mem::take(&mut call.session.repeats_script) {
+    if std::mem::take(&mut call.session.execution.repeats_script) {
         return Outcome::Wait;
     }
     // A handler that runs out of memory has changed nothing, so the request counts as refused. A script may have

@@ -27,9 +27,9 @@ pub(super) const REPLY_DROPPED: Error = Error::new(
 pub(super) const SHORT_BYTES_MAX: usize = 256;
 
 /// Locks the keys of a transaction and executes it, unless a watched key has changed. No shard may be locked yet.
-pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, owned: Queue) -> Outcome {
+pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, queue: &Queue) -> Outcome {
     let (server, store) = (&*node.server, &*node.store);
-    let (queue, now, stats) = (&owned, call.now, call.stats);
+    let (now, stats) = (call.now, call.stats);
     let db = call.session.db();
     let watching = call.session.watching.take();
     // A round of the log must not end between a change of functions and those of keys.
@@ -56,7 +56,7 @@ pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, owned: Queue) -> O
         match locked::must_wait(node, call, slots_of(queue, watching.as_deref())) {
             Ok(false) => {}
             Ok(true) => {
-                (call.session.queue, call.session.watching) = (Some(Box::new(owned)), watching);
+                call.session.watching = watching;
                 return Outcome::Wait;
             }
             Err(error) => return call.reject_request(error.aborting_exec()),
@@ -68,7 +68,7 @@ pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, owned: Queue) -> O
         match cold::must_all_wait(node, call, &mut keyspace, requests) {
             Ok(false) => {}
             Ok(true) => {
-                (call.session.queue, call.session.watching) = (Some(Box::new(owned)), watching);
+                call.session.watching = watching;
                 return Outcome::Wait;
             }
             Err(error) => return call.reject_request(error.aborting_exec()),
@@ -180,7 +180,7 @@ fn execute_each(
         };
         if let Err(error) = &result {
             reply.error(error);
-            if !std::mem::take(&mut cx.session.error_counted) {
+            if !std::mem::take(&mut cx.session.execution.error_counted) {
                 stats.error(error.code());
             }
         }

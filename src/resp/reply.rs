@@ -89,6 +89,7 @@ impl Error {
         Error::new("OOM command not allowed when used memory > 'maxmemory'.");
     /// The node that owns a key's slot is down.
     pub(crate) const CLUSTER_DOWN: Error = Error::new("CLUSTERDOWN Hash slot not served");
+    pub(crate) const STOPPING: Error = Error::new("ERR the server is stopping");
     /// The keys of a command are in several slots, but must be in one.
     pub(crate) const CROSS_SLOT: Error =
         Error::new("CROSSSLOT Keys in request don't hash to the same slot");

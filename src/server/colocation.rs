@@ -98,8 +98,7 @@ impl Waits {
         // A coordinator subscribes at the next primary before the decision.
         let is_exempt =
             session.is_internal() && (!hold.is_frozen || found.row.route == Route::Subscribe);
-        let is_under_way = session.queue.as_ref().is_some_and(|queue| queue.is_sent);
-        !is_exempt && !is_under_way && concerns(&hold.change, found, args)
+        !is_exempt && concerns(&hold.change, found, args)
     }
 
     /// Returns whether the reply to a request could show an automatic rule.

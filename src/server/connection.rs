@@ -16,7 +16,7 @@ pub(super) use worker::Worker;
 
 use super::dispatch::Service;
 use super::input::{Input, READ_BYTES};
-use super::{Replies, Session, Usage};
+use super::{Replies, Session, Usage, Wait};
 use crate::command::{LastCommand, watch_link};
 use crate::config::Setting;
 use crate::net::Stream;
@@ -26,7 +26,6 @@ use holding::Holds;
 use parking::Parking;
 use pause::Pause;
 use reading::{Source, Stall};
-use std::any::Any;
 use std::cell::RefCell;
 use std::io;
 use std::num::NonZeroU16;
@@ -43,17 +42,6 @@ const BYTES_PER_TURN: usize = READ_BYTES;
 /// How long an idle connection waits during a shutdown for data that had already arrived: within this time the runtime
 /// polls the socket. The drain then wakes the connection.
 const FINAL_POLL: Duration = Duration::from_millis(1);
-
-/// What the next request of a connection waits for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Gate {
-    /// Nothing: it is executed when it arrives.
-    Open,
-    /// Room for its reply. The buffer may contain complete requests.
-    UntilRoom,
-    /// The replies to all earlier requests. If the client is blocked, that is until its ticket ends.
-    UntilAnswered,
-}
 
 /// When a connection is closed. Few need this.
 #[derive(Default)]
@@ -76,7 +64,8 @@ pub(super) struct Connection<S> {
     decoder: Decoder,
     /// The row of the last request that was decoded.
     last_command: LastCommand,
-    gate: Gate,
+    /// What the next request waits for.
+    wait: Wait,
     /// The client has closed its side of the connection.
     input_ended: bool,
     /// The client does not read its replies, and no more of its requests can be executed until it does.
@@ -104,8 +93,6 @@ pub(super) struct Connection<S> {
     paused: Option<Box<Pause>>,
     /// The requests of a link that wait for the disk, while there are any.
     parking: Option<Box<Parking>>,
-    /// State of the service for a request that is to be retried.
-    pending: Option<Box<dyn Any>>,
     /// The worker that it moves to.
     moves_to: Option<u16>,
     /// When it last executed requests.
@@ -142,7 +129,7 @@ impl<S: Service> Connection<S> {
         Connection {
             stats: apart.unwrap_or_else(|| worker.stats.clone()),
             // What was pushed meanwhile comes before the replies to the next requests.
-            gate: if client.has_pushed() { Gate::UntilAnswered } else { Gate::Open },
+            wait: if client.has_pushed() { Wait::Turn } else { Wait::Nothing },
             session,
             replies: Rc::new(RefCell::new(Replies::new(worker.coalescer.clone(), recent))),
             worker,
@@ -156,7 +143,6 @@ impl<S: Service> Connection<S> {
             discards: false,
             ending: None,
             holds: None,
-
             owed: false,
             interrupted: false,
             deferred_since: None,
@@ -166,7 +152,6 @@ impl<S: Service> Connection<S> {
             stopping: Timestamp::START,
             paused: None,
             parking: None,
-            pending: None,
             moves_to: None,
             executed_at: Timestamp::START,
         }
@@ -198,14 +183,14 @@ impl<S: Service> Connection<S> {
                 }
                 self.take_pushed();
                 let waits = forwards
-                    && self.gate == Gate::Open
+                    && self.wait.is_nothing()
                     && self.replies.borrow_mut().keeps_together();
                 let flushed = !waits && self.write(cx)?;
                 if self.input_ended {
                     self.abandon_wait();
                 }
                 let answered = self.replies.borrow().waiting() == 0 && self.parking.is_none();
-                let has_more = self.input.ahead() > 0 || self.gate == Gate::UntilAnswered;
+                let has_more = self.input.ahead() > 0 || self.wait.is_for_replies();
                 let ends = self.session.closing || (self.input_ended && !has_more);
                 let is_monitor = self.session.is_monitoring();
                 self.quiet = flushed && answered && self.input.is_used_up() && !ends && !is_monitor;
@@ -214,7 +199,7 @@ impl<S: Service> Connection<S> {
                         // A client that sends a long request is not idle.
                         self.session.client.note_active();
                     }
-                    let more = executed || (self.gate == Gate::UntilRoom && self.has_room());
+                    let more = executed || (self.wait.is_for_room() && self.has_room());
                     if !self.owed && more && (!self.input.is_empty() || self.parking.is_some()) {
                         // There may be more complete requests that were waiting for room.
                         continue;

@@ -1,6 +1,7 @@
 //! Dispatches requests to the service, after the checks that apply to every command, and queues those of a transaction.
 
 mod purge;
+pub(super) mod wait;
 
 use super::colocation::Waits;
 use super::export::{Job, Sources};
@@ -13,10 +14,10 @@ use crate::config::{BULK_BYTES_MAX, DebugAccess, Setting};
 use crate::resp::{Args, Error, Limits, Reply};
 use crate::spec::extension_of;
 use crate::stats::{Timestamp, WorkerStats};
-use std::any::Any;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
+use wait::Wait;
 
 pub(super) const NOAUTH: Error = Error::new("NOAUTH Authentication required.");
 const NO_MULTI: Error = Error::new("ERR Command not allowed inside a transaction");
@@ -46,7 +47,7 @@ pub(crate) enum Outcome {
     Pending,
     /// The same, and later requests must wait for it.
     UnderWay,
-    /// It must be retried when the connection has no pending replies.
+    /// It must be retried when the connection has no pending replies. [`Call::wait`] may say what else it waits for.
     Wait,
 }
 
@@ -90,12 +91,23 @@ pub(crate) trait Service: 'static {
         route_key: u64,
     ) -> Outcome;
 
-    /// Executes what MULTI queued.
+    /// Does the same, but not directly at a local node of a coordinator.
+    fn execute_remotely<'a>(
+        &'a self,
+        held: &mut Self::Held<'a>,
+        call: &mut Call<'_>,
+        found: Found,
+        args: &Args<'_>,
+    ) -> Outcome {
+        self.execute(held, call, found, args, self.route_key(found, *args))
+    }
+
+    /// Executes what MULTI queued. The queue must stay as it is if the EXEC waits.
     fn execute_queue<'a>(
         &'a self,
         held: &mut Self::Held<'a>,
         call: &mut Call<'_>,
-        queue: Queue,
+        queue: &mut Queue,
     ) -> Outcome;
 
     /// Returns whether a command that is about to be queued could run now.
@@ -133,8 +145,8 @@ pub(crate) struct Call<'a> {
     pub(crate) started: Timestamp,
     /// The worker's counters.
     pub(crate) stats: &'a Arc<WorkerStats>,
-    /// State of the service for a request that the connection is to retry.
-    pub(crate) pending: &'a mut Option<Box<dyn Any>>,
+    /// What the request has waited for at its last try, and then what it waits for now.
+    pub(crate) wait: &'a mut Wait,
 }
 
 impl Call<'_> {
@@ -149,7 +161,7 @@ impl Call<'_> {
         let result = write(self.session, &mut reply);
         if let Err(error) = &result {
             reply.error(error);
-            if !std::mem::take(&mut self.session.error_counted) {
+            if !std::mem::take(&mut self.session.execution.error_counted) {
                 self.stats.error(error.code());
             }
         }
@@ -178,14 +190,14 @@ impl Call<'_> {
     #[cold]
     pub(crate) fn export(&mut self, args: Args<'_>, nodes: Option<Box<dyn Sources>>) -> Outcome {
         let job = Job::new(self.server, self.session, args, nodes);
-        self.leave_for(job)
+        self.leave_for(job.map(|job| Wait::Export(Box::new(job))))
     }
 
-    /// Makes the connection leave its worker for a job.
-    fn leave_for(&mut self, job: Result<impl Any, Error>) -> Outcome {
-        match job {
-            Ok(job) => {
-                *self.pending = Some(Box::new(job));
+    /// Makes the connection leave its worker for a thread.
+    fn leave_for(&mut self, thread: Result<Wait, Error>) -> Outcome {
+        match thread {
+            Ok(thread) => {
+                *self.wait = thread;
                 self.session.closing = true;
                 Outcome::Done { failed: false }
             }
@@ -282,39 +294,51 @@ fn check_and_dispatch<'a, S: Service>(
     done
 }
 
-/// Does the same while the cluster may have other users, or rules of `colocate`, than this server knows.
-#[cold]
-pub(super) fn dispatch_in_doubt<'a, S: Service>(
+/// Does the same for a request that has waited before, or while the cluster may have other users, or rules of `colocate`, than
+/// this server knows.
+#[inline(never)]
+pub(super) fn dispatch_carefully<'a, S: Service>(
     service: &'a S,
     held: &mut S::Held<'a>,
     call: &mut Call<'_>,
     (found, args, route_key): (Found, Args<'_>, u64),
     waits: Option<&Waits>,
 ) -> Outcome {
+    let outcome = check_doubts(call, found, args, waits)
+        .unwrap_or_else(|| check_and_dispatch(service, held, call, args, found, route_key));
+    if outcome != Outcome::Wait {
+        call.wait.end();
+    }
+    outcome
+}
+
+/// Returns the outcome of a request that cannot run until this server knows the cluster's users and rules.
+fn check_doubts(
+    call: &mut Call<'_>,
+    found: Found,
+    args: Args<'_>,
+    waits: Option<&Waits>,
+) -> Option<Outcome> {
+    let waits = waits.filter(|_| !call.wait.is_exec());
     match waits.map_or(Ok(false), |waits| waits.postpone(call.server, call.session, (found, args)))
     {
         Ok(false) => {}
-        Ok(true) => return Outcome::Wait,
-        Err(error) => {
-            *call.pending = None;
-            return reject_in_doubt(call, found, args, error);
-        }
+        Ok(true) => return Some(Outcome::Wait),
+        Err(error) => return Some(reject_in_doubt(call, found, args, error)),
     }
-    // A request that is under way was admitted before.
-    if call.pending.is_none() && metadata::is_in_doubt(call.server, call.session) {
-        if metadata::postpone(call.server, call.session, found, args) {
-            return Outcome::Wait;
-        }
-        if let Some(error) = metadata::refusal(call.server, call.session, found) {
-            if call.server.is_stopping() && call.server.withholds_keys() {
-                // As when Redis stops, the client learns it from the closed connection, and repeats the request.
-                call.session.closing = true;
-                return Outcome::Done { failed: true };
-            }
-            return reject_in_doubt(call, found, args, error);
-        }
+    if call.wait.has_begun() || !metadata::is_in_doubt(call.server, call.session) {
+        return None;
     }
-    check_and_dispatch(service, held, call, args, found, route_key)
+    if metadata::postpone(call.server, call.session, found, args) {
+        return Some(Outcome::Wait);
+    }
+    let error = metadata::refusal(call.server, call.session, found)?;
+    if call.server.is_stopping() && call.server.withholds_keys() {
+        // As when Redis stops, the client learns it from the closed connection, and repeats the request.
+        call.session.closing = true;
+        return Some(Outcome::Done { failed: true });
+    }
+    Some(reject_in_doubt(call, found, args, error))
 }
 
 fn reject_in_doubt(call: &mut Call<'_>, found: Found, args: Args<'_>, error: Error) -> Outcome {
@@ -415,13 +439,14 @@ fn check_and_execute<'a, S: Service>(
         let admitted = service.admit(held, call, found, args);
         return enqueue(call, found, args, admitted);
     }
-    let outcome = match start_runner(service, held, call, found, args) {
-        Some(outcome) => outcome,
-        None => match call.session.queue.take_if(|_| found.row.route == Route::Transaction) {
-            Some(queue) => execute_queue(service, held, call, *queue),
-            None => service.execute(held, call, found, &args, route_key),
-        },
-    };
+    let outcome =
+        match call.resume_task(args).or_else(|| start_runner(service, held, call, found, args)) {
+            Some(outcome) => outcome,
+            None => match call.session.queue.take_if(|_| found.row.route == Route::Transaction) {
+                Some(queue) => execute_queue(service, held, call, queue),
+                None => service.execute(held, call, found, &args, route_key),
+            },
+        };
     if outcome == Outcome::Refused {
         call.stats.rejected(found.id);
     }
@@ -451,10 +476,7 @@ fn start_runner<'a, S: Service>(
         }
         Runner::Flush if !call.flushed_indexes(found).is_empty() => {
             // A local node would reply before the coordinator has dropped the indexes.
-            call.session.in_flight.needs_links = true;
-            let outcome = service.execute(held, call, found, &args, service.route_key(found, args));
-            call.session.in_flight.needs_links = false;
-            Some(outcome)
+            Some(service.execute_remotely(held, call, found, &args))
         }
         Runner::Save => {
             let node = server.node().filter(|node| command::can_save(node))?;
@@ -463,7 +485,7 @@ fn start_runner<'a, S: Service>(
         }
         Runner::Export if server.store.is_some() => Some(call.export(args, None)),
         Runner::Replicate if call.session.is_internal() => {
-            Some(call.leave_for(Inflow::accept(server, args)))
+            Some(call.leave_for(Inflow::accept(server, args).map(|it| Wait::Stream(Box::new(it)))))
         }
         Runner::Purge => Some(purge::execute(service, held, call, args)),
         _ => None,
@@ -507,17 +529,18 @@ fn execute_queue<'a, S: Service>(
     service: &'a S,
     held: &mut S::Held<'a>,
     call: &mut Call<'_>,
-    queue: Queue,
+    mut queue: Box<Queue>,
 ) -> Outcome {
     if queue.aborted {
         call.session.watching = None;
         return call.refuse(EXECABORT);
     }
-    call.session.in_exec = true;
-    let outcome = service.execute_queue(held, call, queue);
-    call.session.in_exec = false;
-    if outcome != Outcome::Wait {
-        call.session.watching = None;
+    call.session.execution.in_exec = true;
+    let outcome = service.execute_queue(held, call, &mut queue);
+    call.session.execution.in_exec = false;
+    match outcome {
+        Outcome::Wait => call.session.queue = Some(queue),
+        _ => call.session.watching = None,
     }
     outcome
 }
@@ -563,20 +586,18 @@ fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
 
 /// Checks a request against the rules of its user. For EXEC, checks the queue again: they may have changed.
 #[inline]
-fn authorize(call: &mut Call<'_>, found: Found, args: Args<'_>) -> Result<(), Error> {
+fn authorize(call: &Call<'_>, found: Found, args: Args<'_>) -> Result<(), Error> {
     let (session, queue) = (&*call.session, call.session.queue.as_deref());
     // It is too late for a transaction that nodes are executing.
-    if session.user.limits.is_none() || queue.is_some_and(|queue| queue.is_sent) {
+    if session.user.limits.is_none() || call.wait.is_exec() {
         return Ok(());
     }
     let context = if queue.is_some() { "multi" } else { "toplevel" };
     let due = queue.filter(|_| found.row.route == Route::Transaction);
     let mut requests = [(found, args)].into_iter().chain(due.into_iter().flat_map(command::queued));
-    let checked = requests.try_for_each(|(found, args)| {
+    requests.try_for_each(|(found, args)| {
         call.server.authorize((&session.user, &session.client), (found.id, args), context)
-    });
-    // If this was a retry, the next request must not find its state.
-    checked.inspect_err(|_| *call.pending = None)
+    })
 }
 
 /// Returns whether a command has to wait for EXEC.

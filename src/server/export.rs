@@ -27,7 +27,7 @@ use std::sync::Arc;
 const EXPORTS_MAX: usize = 8;
 
 /// An export that has been accepted.
-pub(super) struct Job {
+pub(crate) struct Job {
     export: Export,
     /// Where a coordinator gets the keys.
     nodes: Option<Box<dyn Sources>>,

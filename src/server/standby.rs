@@ -39,7 +39,7 @@ const NO_DISK_ROOM: &str = "the standby has no room for the keys: raise its maxd
 
 /// A stream that has been accepted.
 #[derive(Clone, Copy)]
-pub(super) struct Inflow {
+pub(crate) struct Inflow {
     number: u64,
     shift_ms: i64,
     /// The stream of this node from which the sender has its keys.

@@ -25,7 +25,7 @@ pub(in crate::command) fn mirror(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let steps = positive(args.at(2))?;
-    if let Some(node) = cx.server.node().filter(|_| !cx.session.in_script) {
+    if let Some(node) = cx.server.node().filter(|_| !cx.session.execution.in_script) {
         let (store, mut current) = (&node.store, node.mirror.lock());
         if let Some(reader) = current.take() {
             check(index, cx.server, store, reader).map_err(|error| format!("ERR {error}"))?;

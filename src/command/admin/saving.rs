@@ -35,7 +35,7 @@ pub(crate) fn bgsave(
         return Err(Error::new("ERR Background save already in progress"));
     }
     saves.request(None);
-    reply.simple(match is_in_progress || cx.session.in_exec {
+    reply.simple(match is_in_progress || cx.session.execution.in_exec {
         true => "Background saving scheduled",
         false => "Background saving started",
     });
@@ -58,7 +58,7 @@ pub(crate) fn bgrewriteaof(
         return Err(Error::new("ERR Background append only file rewriting already in progress"));
     }
     node.log.changed.notify_one();
-    reply.simple(match cx.session.in_exec {
+    reply.simple(match cx.session.execution.in_exec {
         true => "Background append only file rewriting scheduled",
         false => "Background append only file rewriting started",
     });

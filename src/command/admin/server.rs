@@ -62,7 +62,7 @@ pub(crate) fn flushdb_walk(
     check_flush(args)?;
     let db = cx.keyspace.db;
     let flushing = Flushing::note(cx, 1 << db)?;
-    let waits = !args.is(1, "ASYNC") && !cx.session.in_exec;
+    let waits = !args.is(1, "ASYNC") && !cx.session.execution.in_exec;
     Ok(Box::new(Flush::new(db, waits, flushing)))
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn info(
     }
     let is_restricted = !cx.session.user.permissions.read_all_keys();
     let is_of_nodes = sections.iter().any(|section| info::SECTIONS_OF_NODES.contains(section));
-    let is_for_client = cx.session.in_script && cx.session.is_routed();
+    let is_for_client = cx.session.execution.in_script && cx.session.is_routed();
     let coordinator = cx.server.own_coordinator().filter(|_| is_for_client);
     let server = coordinator.unwrap_or(cx.server);
     let text = info::render(server, cx.server, cx.keyspace, &sections);

@@ -41,11 +41,11 @@ impl Attempt {
     #[inline]
     pub(super) fn begin(cx: &mut Context<'_, '_>, fence: &Fence) -> Option<Self> {
         // EXEC holds all shards, and has waited for all slots.
-        if cx.session.in_exec {
+        if cx.session.execution.in_exec {
             return None;
         }
 
-        let may_return = cx.session.trial == Trial::Running && !fence.has_all();
+        let may_return = cx.session.execution.trial == Trial::Running && !fence.has_all();
         if !may_return && !cx.server.node()?.ledger.is_in_use() && excludes_transactions(cx) {
             return None;
         }
@@ -137,8 +137,8 @@ impl Attempt {
         drop(self.tentative);
         cx.ready.clear();
         let (Obstacle::Locked(slots), Some(node)) = (obstacle, cx.server.node()) else {
-            cx.session.trial = Trial::Returned;
-            cx.session.repeats_script = cx.session.is_local();
+            cx.session.execution.trial = Trial::Returned;
+            cx.session.execution.repeats_script = cx.session.is_local();
             return UNDONE;
         };
         match node.ledger.pass(&cx.session.client, slots, &cx.server.config) {
@@ -146,7 +146,7 @@ impl Attempt {
             Ok(SlotAccess::Free | SlotAccess::Turn) => cx.session.client.wake(),
             Err(error) => return error,
         }
-        cx.session.repeats_script = true;
+        cx.session.execution.repeats_script = true;
         UNDONE
     }
 }

@@ -95,8 +95,8 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         let fences = cx.server.member().and_then(|cluster| cluster.fences.as_ref());
         let fence = fences.map(|fences| fences.current());
         // A coordinator leaves EXEC with scripts to a node that has all slots.
-        let mixes_slots = cx.session.trial == Trial::Running
-            || (cx.session.in_exec
+        let mixes_slots = cx.session.execution.trial == Trial::Running
+            || (cx.session.execution.in_exec
                 && cx.session.is_routed()
                 && fence.as_deref().is_some_and(Fence::has_all)
                 && cx.server.atomicity() != Atomicity::Node);
@@ -123,8 +123,8 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
         let attempt = fence.as_deref().and_then(|fence| Attempt::begin(cx, fence));
         cx.server.scripts.running.begin(function.is_some());
         let worker = cx.session.client.assignment.worker();
-        let before = (cx.session.db(), std::mem::replace(&mut cx.session.in_exec, true));
-        (cx.session.in_script, cx.session.mixes_slots) = (true, mixes_slots);
+        let before = (cx.session.db(), std::mem::replace(&mut cx.session.execution.in_exec, true));
+        (cx.session.execution.in_script, cx.session.execution.mixes_slots) = (true, mixes_slots);
         Ok(ScriptHost {
             defers_eviction: cx.keyspace.defer_eviction(),
             stats: worker.map(|worker| cx.server.stats.script_calls(worker)),
@@ -165,8 +165,8 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             (Some(attempt), None) => attempt.confirm(self.cx),
             (None, _) => {}
         }
-        self.cx.session.error_counted = is_counted && ended.is_ok();
-        self.cx.session.mixes_slots = false;
+        self.cx.session.execution.error_counted = is_counted && ended.is_ok();
+        self.cx.session.execution.mixes_slots = false;
         self.cx.keyspace.admits_all = false;
         if self.defers_eviction {
             self.cx.keyspace.resume_eviction();
@@ -179,7 +179,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
                 .for_each_local(|member| member.attendant.get().iter().for_each(|it| it.end()));
         }
         let (db, in_exec) = self.before;
-        (self.cx.session.in_exec, self.cx.session.in_script) = (in_exec, false);
+        (self.cx.session.execution.in_exec, self.cx.session.execution.in_script) = (in_exec, false);
         if self.cx.session.db() != db {
             self.cx.session.set_db(db);
         }
@@ -333,7 +333,7 @@ impl<'c, 'a, 's> ScriptHost<'c, 'a, 's> {
             }
             self.has_written = true;
         }
-        if self.cx.session.mixes_slots { Ok(()) } else { self.check_slots(spec, args) }
+        if self.cx.session.execution.mixes_slots { Ok(()) } else { self.check_slots(spec, args) }
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn fcall(
         caller
             .end(result.is_err() && engine.was_counted())
             .inspect_err(|_| reply.out.truncate(start))?;
-        if !cx.session.in_exec {
+        if !cx.session.execution.in_exec {
             hand_back(cx.session, reply, start);
         }
         result

@@ -132,7 +132,7 @@ pub(crate) fn eval(
         caller
             .end(result.is_err() && engine.was_counted())
             .inspect_err(|_| reply.out.truncate(start))?;
-        if !cx.session.in_exec {
+        if !cx.session.execution.in_exec {
             hand_back(cx.session, reply, start);
         }
         result
@@ -248,7 +248,7 @@ pub(crate) fn debug(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let wanted = wants_debugger(args).ok_or(Error::new("ERR Use SCRIPT DEBUG YES/SYNC/NO"))?;
-    cx.session.expects_debugger = wanted;
+    cx.session.execution.expects_debugger = wanted;
     if wanted {
         return Err(Error::new("ERR there is no debugger for scripts"));
     }
@@ -275,8 +275,9 @@ pub(crate) fn check_debugging(
 ) -> Result<(), Error> {
     if row.has(flag::DEBUGS_SCRIPTS) {
         // In a transaction, its handler would be too late for the scripts that are queued next.
-        session.expects_debugger = wants_debugger(args).unwrap_or(session.expects_debugger);
-    } else if row.run.runs.is_some() && std::mem::take(&mut session.expects_debugger) {
+        session.execution.expects_debugger =
+            wants_debugger(args).unwrap_or(session.execution.expects_debugger);
+    } else if row.run.runs.is_some() && std::mem::take(&mut session.execution.expects_debugger) {
         return Err(NOT_DEBUGGED);
     }
     Ok(())

@@ -25,9 +25,9 @@ pub(in crate::command) fn run(
 ) -> Result<(), Error> {
     let (rules, request) = (args.at(3), args.inner(4));
     let row = index.lookup(request)?.row;
-    let is_fit = cx.session.is_internal() && !cx.session.in_exec && !row.wraps_script();
+    let is_fit = cx.session.is_internal() && !cx.session.execution.in_exec && !row.wraps_script();
     let runs = row.run.runs.filter(|_| is_fit).ok_or(MISUSED)?;
-    if cx.session.trial == Trial::Returned && args.is(2, "NEXT") {
+    if cx.session.execution.trial == Trial::Returned && args.is(2, "NEXT") {
         // The coordinator sends a text only once.
         script_named(cx.server, runs, request);
         reply.out.extend(SKIPPED);
@@ -35,15 +35,15 @@ pub(in crate::command) fn run(
     }
     let user = if rules.is_empty() { None } else { Some(cx.server.users.carried(rules)?) };
     let own = user.map(|user| std::mem::replace(&mut cx.session.user, user));
-    cx.session.trial = Trial::Running;
+    cx.session.execution.trial = Trial::Running;
     let result = (row.run.handler)(cx, request, reply);
     if let Some(own) = own {
         cx.session.user = own;
     }
-    if cx.session.trial == Trial::Returned {
+    if cx.session.execution.trial == Trial::Returned {
         reply.out.extend(NEEDS_OTHERS);
         return Ok(());
     }
-    cx.session.trial = Trial::Executed;
+    cx.session.execution.trial = Trial::Executed;
     result
 }

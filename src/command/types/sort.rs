@@ -273,12 +273,12 @@ pub(crate) fn sort_key(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     // A local coordinator has made sure that this node has all keys.
-    let is_checked = cx.session.is_local() && !cx.session.in_script;
-    if cx.server.member().is_some() && !cx.session.mixes_slots && !is_checked {
+    let is_checked = cx.session.is_local() && !cx.session.execution.in_script;
+    if cx.server.member().is_some() && !cx.session.execution.mixes_slots && !is_checked {
         check_slots(args)?;
     }
     let mut options = Options::parse(args)?;
-    options.steady |= cx.session.in_script;
+    options.steady |= cx.session.execution.in_script;
     let (mut found, is_ready) = match cx.keyspace.view(key(args), Access::Read) {
         Some(view) => match view.value {
             ValueRef::Collection(collection) => elements(collection, &mut options)?,

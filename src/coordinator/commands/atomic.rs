@@ -1,4 +1,4 @@
-//! Starts the transaction of a request that needs one.
+//! Queues a request that needs a transaction across nodes.
 
 mod trial;
 
@@ -7,13 +7,14 @@ use crate::command::Found;
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::Stop;
 use crate::coordinator::plan::gather::Caller;
-use crate::coordinator::router::scheduler::Role;
+use crate::coordinator::plan::transaction::Committed;
+use crate::coordinator::router::scheduler::member::{Condition, Mode, Role, Work};
 use crate::coordinator::router::scope::Scope;
-use crate::coordinator::transaction::run_transaction;
 use crate::resp::Args;
-use crate::server::{Call, Outcome};
+use crate::server::{Call, Client, Outcome};
 use crate::stats::Timestamp;
 use crate::task::spawn_local;
+use std::sync::Arc;
 
 impl Coordinator {
     /// Executes a request with several keys or none, if it needs a transaction across nodes or has to wait until that is
@@ -22,47 +23,52 @@ impl Coordinator {
     pub(super) fn execute_across(
         &self,
         call: &mut Call<'_>,
-        found: Found,
-        args: Args<'_>,
+        (found, args): (Found, Args<'_>),
+        scope: Result<Scope, Stop>,
     ) -> Option<Outcome> {
-        if let Some(runs) = found.row.run.runs {
-            if self.router.has_transactions() {
-                return Some(self.try_script(call, (found, runs), args));
-            }
+        match (scope, found.row.run.runs) {
             // The level may have changed since the client's last script.
-            return (!self.keeps_order(call, std::iter::empty())).then_some(Outcome::Wait);
-        }
-        match self.router.scope(found, args) {
-            Ok(Scope::Unlocked | Scope::OneSlot | Scope::OneNode(_)) => None,
-            Ok(Scope::Atomic) => Some(self.transact(call, found, args)),
-            Err(stop) => {
-                let since = Self::first_try(call);
-                Some(match stop {
-                    Stop::Wait => self.try_later(call, since),
-                    Stop::Fail(error) => call.reject_request(error),
-                })
+            (Ok(Scope::Unlocked), Some(_)) => {
+                (!self.keeps_order(call, std::iter::empty())).then_some(Outcome::Wait)
             }
+            (scope, Some(runs)) => Some(self.try_script(call, (found, runs, args), scope)),
+            (Ok(Scope::Unlocked | Scope::OneSlot | Scope::OneNode(_)), None) => None,
+            (Ok(Scope::Atomic), None) => Some(self.transact(call, found, args)),
+            (Err(Stop::Wait), None) => Some(self.try_later(call)),
+            (Err(Stop::Fail(error)), None) => Some(call.reject_request(error)),
         }
     }
 
-    /// Executes a request in a transaction, after the client's earlier requests and before its later ones. If possible,
-    /// that is a batch.
+    /// Executes a request in a transaction, after the client's earlier requests and before its later ones.
     fn transact(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         if call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
         }
-        if self.may_queue(call, found, args) {
+        if Self::may_queue(call, found, args) {
             return self.queue_request(call, (found, args), Role::Transaction);
         }
-        *call.pending = None;
-        let (request, client) = (args.to_owned(), call.session.client.clone());
-        let caller = Caller::reserve(call, found.id, request.memory(), false);
-        let request = (found, request, call.session.db());
-        let (router, indexes) = (self.router.clone(), Doomed::of(call, found));
-        spawn_local(async move {
-            let reply = run_transaction(&router, &client, &caller, request).await;
-            caller.answer(&indexes.drop_after(router.server(), reply).await, Timestamp::now());
-        });
+        let work = Work::Request(found, args.to_owned());
+        let caller = Caller::reserve(call, found.id, work.bytes(), false);
+        self.transact_singly(Self::origin(call), work, caller, Doomed::of(call, found));
         Outcome::UnderWay
+    }
+
+    /// Queues a request as a batch of its own, and answers it when that has ended.
+    fn transact_singly(
+        &self,
+        origin: (Arc<Client>, Mode),
+        work: Work,
+        caller: Caller,
+        indexes: Doomed,
+    ) {
+        let executed = self.router.transact(origin, work, Condition::Connected);
+        let server = self.router.server().clone();
+        spawn_local(async move {
+            let reply = match executed.await {
+                Ok(committed) => committed.map(Committed::reply).unwrap_or_default(),
+                Err(failure) => failure.encode(),
+            };
+            caller.answer(&indexes.drop_after(&server, reply).await, Timestamp::now());
+        });
     }
 }

@@ -27,7 +27,7 @@ use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::merge::Join;
 use crate::coordinator::plan::{Part, Stop, one_slot};
 use crate::coordinator::router::Router;
-use crate::coordinator::transaction::attempt::Mode;
+use crate::coordinator::router::scheduler::member::Mode;
 use crate::resp::raw::{elements, encode_error, is_busy, text};
 use crate::resp::{
     Args, EXEC, Error, ErrorCode, MULTI, Output, Proto, Reply, encode, is_nothing, why_discarded,
@@ -81,7 +81,7 @@ impl Coordinator {
             router: own.unwrap_or_else(|| self.router.clone()),
             found,
             class: Class::of(found),
-            is_atomic: self.router.has_transactions(),
+            is_atomic: self.router.is_atomic(found),
             blocked: Rc::new(Blocked::new(request, db, awaited)),
             caller: Caller::at(replies, place, &client, found.id, stats),
             client,
@@ -108,8 +108,8 @@ impl Coordinator {
         if !Self::is_in_turn(call, class) {
             return Some(Outcome::Wait);
         }
-        let (Waits { timeout, request }, class) = (waits, call.session.link_class);
-        let is_atomic = self.router.has_transactions();
+        let (Waits { timeout, request }, class) = (waits, call.session.routing.link_class);
+        let is_atomic = self.router.is_atomic(found);
         // A transaction would overtake the client's earlier requests.
         if is_atomic
             && call.replies.borrow().waiting() > 0
@@ -125,12 +125,12 @@ impl Coordinator {
             return Some(call.reject_request(error));
         }
         // The key of a slot that is moving counts as empty only when other requests would fail.
-        let since = Self::first_try(call);
+        let since = call.first_try();
         let node = |key| self.router.node_of(&self.router.routes(), slot_of(request.key(key)));
         if request.numbers().any(|key| matches!(node(key), Err(Stop::Wait)))
             && !self.router.is_overdue(since, Timestamp::now())
         {
-            return Some(self.await_table(call, since));
+            return Some(self.await_table(call));
         }
         let held = args.payload_len() + Waits::KEY_BYTES * request.numbers().len();
         let awaited = awaited(found, args);
@@ -245,8 +245,9 @@ impl Waiting {
         self.is_atomic.then(|| self.router.only_node(self.found, args))?.ok()?
     }
 
-    fn mode(&self) -> Mode<'static> {
-        Mode::new(self.blocked.db, self.caller.proto())
+    fn origin(&self) -> (Arc<Client>, Mode) {
+        let (db, proto, is_quiet) = (self.blocked.db, self.caller.proto(), self.caller.is_quiet);
+        (self.client.clone(), Mode { db, proto, is_quiet })
     }
 
     /// Counts the client as blocked. Only after its first attempt: whoever sees that it is blocked expects it to get what

@@ -9,6 +9,7 @@ use crate::server::{Call, Server};
 use bytes::Bytes;
 
 /// The indexes that existed when a request began, and that it has to drop.
+#[derive(Default)]
 pub(super) struct Doomed(Vec<u64>);
 
 impl Doomed {

@@ -2,11 +2,9 @@
 //! at several coordinators could otherwise remove nodes that were to take over each other's keys. The others pass the
 //! request on to it. The leader first asks all nodes how much memory they use.
 
-use super::Retry;
-use super::peers::{Peer, Task, ask, encoded};
+use super::peers::{Peer, ask, encoded, patience};
 use crate::cluster::ClusterHandle;
 use crate::command::{Found, Memory, needs_leader, remove_node};
-use crate::config::Setting;
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::text_of;
 use crate::coordinator::plan::Planned;
@@ -25,7 +23,7 @@ const NOBODY: Error = Error::new(
 );
 
 /// What a coordinator needs for its reply.
-pub(super) enum Answer {
+enum Answer {
     /// The reply of the leader.
     Reply(BytesMut),
     /// This coordinator is the leader. The memory that the nodes use.
@@ -36,43 +34,30 @@ impl Coordinator {
     /// Executes a command on which the leader decides.
     pub(super) fn ask_leader(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
         let cluster = call.server.cluster_handle().cloned();
-        let is_pending = call.pending.is_some();
-        let Some(cluster) = cluster.filter(|cluster| is_pending || needs_leader(cluster, args))
-        else {
-            return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
+        let Some(cluster) = cluster.filter(|cluster| needs_leader(cluster, args)) else {
+            return self.run_plan(call, found, args, Ok(Planned::Local));
         };
-        let patience =
-            Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
+        let (request, patience) = (encoded(args), patience(call));
         // If the leader has just changed, coordinators could pass the request on in circles.
         let is_passed_on = call.session.is_internal();
-        let task = if let Some(Retry::Leader(task)) = Retry::take(call) {
-            task
-        } else {
-            let request = encoded(args);
-            Task::spawn(call, async move {
-                match leader(&cluster) {
-                    Some(peer) if peer.id == cluster.id => {
-                        ask_nodes(&cluster, patience).await.map(Answer::Memory)
-                    }
-                    Some(peer) if !is_passed_on => {
-                        pass_on(&cluster, &peer, &request, patience).await
-                    }
-                    _ => Err(NOBODY),
+        let asking = async move {
+            match leader(&cluster) {
+                Some(peer) if peer.id == cluster.id => {
+                    ask_nodes(&cluster, patience).await.map(Answer::Memory)
                 }
-            })
-        };
-        let done = match task.result(call, Retry::Leader) {
-            Ok(Answer::Memory(memory)) => remove_node(call.server, args, Some(&memory)),
-            Ok(Answer::Reply(reply)) if reply.starts_with(b"-") => {
-                Err(Error::from(text_of(&reply)))
+                Some(peer) if !is_passed_on => pass_on(&cluster, &peer, &request, patience).await,
+                _ => Err(NOBODY),
             }
-            Ok(Answer::Reply(_)) => Ok(()),
-            Err(outcome) => return outcome,
         };
-        call.answer(|_, reply| {
-            done?;
-            reply.ok();
-            Ok(())
+        call.await_task(asking, |call, args, answer| {
+            let done = match answer {
+                Answer::Memory(memory) => remove_node(call.server, args, Some(&memory)),
+                Answer::Reply(reply) if reply.starts_with(b"-") => {
+                    Err(Error::from(text_of(&reply)))
+                }
+                Answer::Reply(_) => Ok(()),
+            };
+            Some(call.answer(|_, reply| done.map(|()| reply.ok())))
         })
     }
 }

@@ -8,7 +8,6 @@
 //! Connections whose requests name the script wait meanwhile. Then they execute the request whatever the result is: the
 //! node refuses it if nobody knows the script.
 
-use super::Retry;
 use super::peers::peers;
 use crate::command::learn_script;
 use crate::config::Setting;
@@ -16,7 +15,6 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::backend::handshake::{Member, connect_member, exchange};
 use crate::coordinator::plan::Part;
 use crate::coordinator::plan::gather::Sink;
-use crate::coordinator::router::scripts::Lookup;
 use crate::coordinator::router::{LinkChoice, Router};
 use crate::resp::raw::{elements, int, text};
 use crate::resp::{ArgsBuf, Proto};
@@ -27,7 +25,7 @@ use crate::task::spawn_local;
 use std::rc::Rc;
 use std::slice;
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 /// Maximum number of scripts that a worker looks up at a time. Requests for others are executed at once.
@@ -41,42 +39,41 @@ impl Coordinator {
         call: &mut Call<'_>,
         digests: impl Iterator<Item = &'a [u8]>,
     ) -> bool {
-        match Retry::of(call) {
-            Some(Retry::Scripts(all)) => return all.iter().any(|lookup| !lookup.is_over.get()),
-            // Looking up comes before all other waiting.
-            Some(_) => return false,
-            None => {}
+        // Looking up comes before all other waiting.
+        if call.wait.has_begun() {
+            return false;
         }
-        let awaited: Vec<Rc<Lookup>> = digests
-            .filter_map(|name| {
-                let digest = parse_digest(name)?;
-                let is_known = call.server.scripts.contains(&digest);
-                let lookup = if is_known { None } else { self.look_up(name, digest) }?;
-                lookup.waiting.borrow_mut().push(call.session.client.clone());
-                Some(lookup)
-            })
-            .collect();
+        let lookup = |name| {
+            let digest = parse_digest(name).filter(|it| !call.server.scripts.contains(it))?;
+            self.look_up(name, digest)
+        };
+        let awaited = Vec::from_iter(digests.filter_map(lookup));
         let waits = !awaited.is_empty();
         if waits {
-            Retry::Scripts(awaited).keep(call);
+            call.await_first(async {
+                for mut lookup in awaited {
+                    lookup.changed().await.ok();
+                }
+                Ok(())
+            });
         }
         waits
     }
 
     /// Starts to look up a script, unless this is already being done. `None` if there are too many lookups, or nobody
     /// to ask.
-    fn look_up(&self, name: &[u8], digest: Digest) -> Option<Rc<Lookup>> {
+    fn look_up(&self, name: &[u8], digest: Digest) -> Option<watch::Receiver<()>> {
         // The own links of a client with tracking would open further connections that get invalidation messages.
         let router = self.router.shared();
         let mut lookups = router.lookups.under_way.borrow_mut();
         if let Some(lookup) = lookups.get(&digest) {
-            return Some(lookup.clone());
+            return Some(lookup.subscribe());
         }
         if lookups.len() >= LOOKUPS_MAX || !has_others(&router) {
             return None;
         }
-        let lookup = Rc::<Lookup>::default();
-        lookups.insert(digest, lookup.clone());
+        let (sender, lookup) = watch::channel(());
+        lookups.insert(digest, sender);
         let request = ArgsBuf::build(&[b"LARDER", b"SCRIPT", name]);
         let flushes = router.server().scripts.flushes();
         spawn_local(Search { router: router.clone(), request, flushes }.run(digest));
@@ -109,11 +106,7 @@ impl Search {
         if is_found != Ok(true) && !server.scripts.were_flushed_within(patience) {
             timeout(patience / 2, self.ask_coordinators(patience / 2)).await.ok();
         }
-        let lookup = self.router.lookups.under_way.borrow_mut().remove(&digest);
-        if let Some(lookup) = lookup {
-            lookup.is_over.set(true);
-            lookup.waiting.take().iter().for_each(|client| client.wake());
-        }
+        self.router.lookups.under_way.borrow_mut().remove(&digest);
     }
 
     /// Asks all nodes that are up. Returns whether the search is over.

@@ -6,22 +6,20 @@ use crate::cluster::slot_of;
 use crate::command::{Found, Route, flag};
 use crate::coordinator::Coordinator;
 use crate::resp::Args;
-use crate::server::Call;
-use crate::state::Atomicity;
+use crate::server::{Call, Wait};
+use crate::state::{Atomicity, InFlight};
 
 /// Returns whether the links alone may not keep the order of this client's requests.
 #[inline(always)]
 pub(super) fn is_at_stake(call: &Call<'_>) -> bool {
-    let earlier = &call.session.in_flight;
-    earlier.are_scripts || earlier.are_queued || call.server.atomicity() == Atomicity::Strict
+    matches!(call.session.routing.in_flight, InFlight::Scripts | InFlight::Queued)
+        || call.server.atomicity() == Atomicity::Strict
 }
 
 impl Coordinator {
     /// Returns whether a request has waited under `atomicity strict`, and may begin a batch now.
-    pub(super) fn prefers_batch(call: &mut Call<'_>) -> bool {
-        call.server.atomicity() == Atomicity::Strict
-            && call.replies.borrow().waiting() == 0
-            && std::mem::take(&mut call.session.in_flight.prefers_batch)
+    pub(super) fn prefers_batch(call: &Call<'_>) -> bool {
+        matches!(call.wait, Wait::Order) && call.server.atomicity() == Atomicity::Strict
     }
 
     /// Returns whether a request, or the queue of EXEC, may be sent now. If so, it counts as in flight.
@@ -32,11 +30,12 @@ impl Coordinator {
         requests: impl Iterator<Item = (Found, Args<'a>)>,
     ) -> bool {
         let (is_first, earlier) =
-            (call.replies.borrow().waiting() == 0, &mut call.session.in_flight);
-        if earlier.are_scripts && !is_first {
+            (call.replies.borrow().waiting() == 0, &mut call.session.routing.in_flight);
+        if is_first {
+            *earlier = InFlight::Anywhere;
+        } else if *earlier == InFlight::Scripts {
             return false;
         }
-        earlier.are_scripts = false;
         let mut requests = requests.filter(|(found, _)| found.row.route != Route::Local).peekable();
         if requests.peek().is_none() || call.server.atomicity() != Atomicity::Strict {
             return true;
@@ -44,9 +43,12 @@ impl Coordinator {
         // Nodes are compared by slots, since their numbers change with the table.
         let routes = self.router.routes();
         let node_of = |slot| self.router.node_of(&routes, slot).ok();
-        let mut last = earlier.slot.filter(|_| !is_first);
+        let (mut last, mut writes) = match *earlier {
+            InFlight::Ordered { slot, writes } => (slot, writes),
+            // Any earlier requests were sent at another level.
+            _ => (None, !is_first),
+        };
         let mut is_one_node = is_first || last.is_some();
-        let mut writes = !is_first && earlier.writes;
         for (found, args) in requests {
             let channel = (found.row.route == Route::Channel).then_some(1);
             writes |= found.row.flags & (flag::WRITE | flag::MAY_REPLICATE) != 0;
@@ -58,10 +60,10 @@ impl Coordinator {
             }
         }
         let is_in_order = is_first || is_one_node || !writes;
-        if is_in_order {
-            (earlier.slot, earlier.writes) = (last.filter(|_| is_one_node), writes);
+        match is_in_order {
+            true => *earlier = InFlight::Ordered { slot: last.filter(|_| is_one_node), writes },
+            false => *call.wait = Wait::Order,
         }
-        earlier.prefers_batch = !is_in_order;
         is_in_order
     }
 }

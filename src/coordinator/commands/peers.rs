@@ -4,7 +4,6 @@
 //! proving that it knows the cluster's key (`coordinator/backend/login.rs`). When all have replied, the connection retries the
 //! request, which is then executed here, too. Coordinators with a fixed list of nodes do not know each other.
 
-use super::Retry;
 use crate::cluster::{ClusterHandle, MemberState, NodeId, Role};
 use crate::command::{Found, Merge, config_changes, protects_keys, reconfigure};
 use crate::config::{Setting, find};
@@ -25,7 +24,6 @@ use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::TryRecvError;
 use tokio::task::AbortHandle;
 
 /// How long a monitor may miss the commands of a coordinator that cannot be reached but is considered up. A coordinator
@@ -37,7 +35,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const UNKNOWN: Error = Error::new(
     "ERR this coordinator does not know the others yet: it has not heard from the leader",
 );
-const STOPPING: Error = Error::new("ERR the server is stopping");
 const MONITORS: Error = Error::new("ERR MONITOR is on already: RESET ends it");
 const ID_IS_LOCAL: Error = Error::new(
     "ERR each coordinator counts its own clients: with CLUSTER, name a client by ADDR, or send CLIENT KILL ID to its \
@@ -71,26 +68,37 @@ impl Coordinator {
         // `MONITOR CLUSTER`, but `CLIENT LIST CLUSTER`.
         let at = 1 + usize::from(found.is_subcommand());
         let Some(cluster) = call.server.cluster_handle().filter(|_| args.is(at, "CLUSTER")) else {
-            return self.run_plan(call, found, args, call.started, Ok(Planned::Local));
+            return self.run_plan(call, found, args, Ok(Planned::Local));
         };
         let words: Vec<&[u8]> = args.from(0).take(at).chain(args.from(at + 1)).collect();
         let request = ArgsBuf::build(&words);
-        let task = if let Some(Retry::Peers(task)) = Retry::take(call) {
-            task
-        } else {
-            if let Err(error) = check(call, args, merge) {
-                return call.refuse(error);
-            }
-            let patience =
-                Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
-            let (cluster, request) = (cluster.clone(), encoded(request.args()));
-            Task::spawn(call, async move { ask_all(&cluster, &request, patience).await })
-        };
-        let answers = match task.result(call, Retry::Peers) {
-            Ok(answers) => answers,
-            Err(outcome) => return outcome,
-        };
-        let own = match self.run_here(call, found, request.args()) {
+        if let Err(error) = check(call, args, merge) {
+            return call.refuse(error);
+        }
+        let (asked, sent, patience) = (cluster.clone(), encoded(request.args()), patience(call));
+        let (coordinator, cluster) = (self.clone(), cluster.clone());
+        call.await_task(
+            async move { ask_all(&asked, &sent, patience).await },
+            move |call, _, answers| {
+                Some(coordinator.merge_with_own(
+                    call,
+                    (found, request.args(), merge),
+                    &cluster,
+                    answers,
+                ))
+            },
+        )
+    }
+
+    /// Executes a request that the other coordinators have answered.
+    fn merge_with_own(
+        &self,
+        call: &mut Call<'_>,
+        (found, request, merge): (Found, Args<'_>, Merge),
+        cluster: &Arc<ClusterHandle>,
+        answers: Vec<Answer>,
+    ) -> Outcome {
+        let own = match self.run_here(call, found, request) {
             Ok(own) => own,
             Err(error) => return call.refuse(error),
         };
@@ -126,40 +134,29 @@ impl Coordinator {
             }
         }
     }
-}
 
-impl Coordinator {
     /// Asks the primaries whether their keys would fit under a CONFIG SET that protects keys from eviction. A primary that
     /// does not answer is skipped. Returns `None` once the request itself may run.
     pub(super) fn ask_for_room(&self, call: &mut Call<'_>, args: Args<'_>) -> Option<Outcome> {
         let is_protective = |at| find(args.at(at)).is_some_and(protects_keys);
         let is_due = (2..args.len()).step_by(2).any(is_protective);
-        if !is_due || !call.server.metadata.supports(Feature::RoomChecks) {
+        if !is_due || call.wait.has_begun() || !call.server.metadata.supports(Feature::RoomChecks) {
             return None;
         }
-        let task = if let Some(Retry::Peers(task)) = Retry::take(call) {
-            task
-        } else {
-            let (cluster, routes) = (call.server.cluster_handle()?.clone(), self.router.routes());
-            let (mut nodes, own) = (members(&cluster, Role::Node)?, call.server.process.node_ids());
-            nodes.retain(|it| routes.table().nodes().contains(&it.addr) && !own.contains(&it.id));
-            if nodes.is_empty() {
-                return None;
-            }
-            let words = Vec::from_iter([&b"LARDER"[..], b"FITS"].into_iter().chain(args.from(2)));
-            let request = encoded(ArgsBuf::build(&words).args());
-            let patience =
-                Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
-            Task::spawn(call, async move {
-                let asked = nodes.iter().map(|node| ask(&cluster, node, &request, patience));
-                let mut answers = join_all(asked).await.into_iter().flatten();
-                match answers.find(|it| it.reply.starts_with(b"-ERR CONFIG SET failed")) {
-                    Some(refusal) => Err(Error::from(text_of(&refusal.reply))),
-                    None => Ok(Vec::new()),
-                }
-            })
-        };
-        task.result(call, Retry::Peers).err()
+        let (cluster, routes) = (call.server.cluster_handle()?.clone(), self.router.routes());
+        let (mut nodes, own) = (members(&cluster, Role::Node)?, call.server.process.node_ids());
+        nodes.retain(|it| routes.table().nodes().contains(&it.addr) && !own.contains(&it.id));
+        if nodes.is_empty() {
+            return None;
+        }
+        let words = Vec::from_iter([&b"LARDER"[..], b"FITS"].into_iter().chain(args.from(2)));
+        let (request, patience) = (encoded(ArgsBuf::build(&words).args()), patience(call));
+        Some(call.await_first(async move {
+            let asked = nodes.iter().map(|node| ask(&cluster, node, &request, patience));
+            let mut answers = join_all(asked).await.into_iter().flatten();
+            let refusal = answers.find(|it| it.reply.starts_with(b"-ERR CONFIG SET failed"));
+            refusal.map_or(Ok(()), |it| Err(Error::from(text_of(&it.reply))))
+        }))
     }
 
     /// Sends the nodes' parameters of a CONFIG SET that the cluster does not store, such as `save ""`, to the nodes without
@@ -169,80 +166,35 @@ impl Coordinator {
         call: &mut Call<'_>,
         args: Args<'_>,
     ) -> Option<Outcome> {
-        let task = match Retry::take(call) {
-            Some(Retry::Peers(task)) => task,
-            Some(other) => {
-                other.keep(call);
-                return None;
-            }
-            None => {
-                let (cluster, routes) =
-                    (call.server.cluster_handle()?.clone(), self.router.routes());
-                let is_of_nodes =
-                    |&at: &usize| find(args.at(at)).is_some_and(|it| it.is_of_cluster());
-                let pairs = (2..args.len() - 1).step_by(2).filter(is_of_nodes);
-                let pairs = pairs.flat_map(|at| [args.at(at), args.at(at + 1)]);
-                let words: Vec<_> = args.from(0).take(2).chain(pairs).collect();
-                let mut nodes = members(&cluster, Role::Node).filter(|_| words.len() > 2)?;
-                nodes.retain(|node| !routes.table().nodes().contains(&node.addr));
-                if nodes.is_empty() {
-                    return None;
-                }
-                // The parameters of this server come first, since they may be refused.
-                let own = config_changes(&call.server.config, args).and_then(|mut changes| {
-                    changes.retain(|(param, _)| !param.is_of_cluster());
-                    reconfigure(call.server, changes)
-                });
-                if let Err(error) = own {
-                    return Some(call.refuse(error));
-                }
-                let request = encoded(ArgsBuf::build(&words).args());
-                let patience =
-                    Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs));
-                Task::spawn(call, async move {
-                    join_all(nodes.iter().map(|node| ask(&cluster, node, &request, patience)))
-                        .await;
-                    Ok(Vec::new())
-                })
-            }
-        };
-        task.result(call, Retry::Peers).err()
+        let cluster = call.server.cluster_handle().filter(|_| !call.wait.has_begun())?.clone();
+        let is_of_nodes = |&at: &usize| find(args.at(at)).is_some_and(|it| it.is_of_cluster());
+        let pairs = (2..args.len() - 1).step_by(2).filter(is_of_nodes);
+        let pairs = pairs.flat_map(|at| [args.at(at), args.at(at + 1)]);
+        let words: Vec<_> = args.from(0).take(2).chain(pairs).collect();
+        let mut nodes = members(&cluster, Role::Node).filter(|_| words.len() > 2)?;
+        nodes.retain(|node| !self.router.routes().table().nodes().contains(&node.addr));
+        if nodes.is_empty() {
+            return None;
+        }
+        // The parameters of this server come first, since they may be refused.
+        let own = config_changes(&call.server.config, args).and_then(|mut changes| {
+            changes.retain(|(param, _)| !param.is_of_cluster());
+            reconfigure(call.server, changes)
+        });
+        if let Err(error) = own {
+            return Some(call.refuse(error));
+        }
+        let (request, patience) = (encoded(ArgsBuf::build(&words).args()), patience(call));
+        Some(call.await_first(async move {
+            join_all(nodes.iter().map(|node| ask(&cluster, node, &request, patience))).await;
+            Ok(())
+        }))
     }
 }
 
-/// A task whose result a request needs. The connection retries the request until there is one.
-pub(super) struct Task<T>(oneshot::Receiver<Result<T, Error>>);
-
-impl<T: 'static> Task<T> {
-    pub(super) fn spawn(
-        call: &Call<'_>,
-        work: impl Future<Output = Result<T, Error>> + 'static,
-    ) -> Self {
-        let client = call.session.client.clone();
-        let (sender, result) = oneshot::channel();
-        spawn_local(async move {
-            // The client may have disconnected.
-            drop(sender.send(work.await));
-            client.wake();
-        });
-        Task(result)
-    }
-
-    /// Returns the result. Until there is one, and after an error, returns the outcome of this attempt.
-    pub(super) fn result(
-        mut self,
-        call: &mut Call<'_>,
-        retry: fn(Self) -> Retry,
-    ) -> Result<T, Outcome> {
-        match self.0.try_recv() {
-            Ok(result) => result.map_err(|error| call.refuse(error)),
-            Err(TryRecvError::Closed) => Err(call.refuse(STOPPING)),
-            Err(TryRecvError::Empty) => {
-                retry(self).keep(call);
-                Err(Outcome::Wait)
-            }
-        }
-    }
+/// Returns how long another member may take to answer.
+pub(super) fn patience(call: &Call<'_>) -> Duration {
+    Duration::from_millis(call.server.config.number_of(Setting::BackendTimeoutMs))
 }
 
 pub(super) fn encoded(request: Args<'_>) -> BytesMut {

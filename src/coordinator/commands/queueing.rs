@@ -1,60 +1,47 @@
 //! Decides which requests go into the worker's queue of transactions (`coordinator/router/scheduler.rs`), and adds them.
 
-use crate::cluster::slot_of;
 use crate::command::confinement::is_confined;
-use crate::command::{Action, Found, Route, Runner, Runs, flag, queued, script_named};
+use crate::command::{Action, Found, Route, flag, queued, script_named};
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::gather::Caller;
-use crate::coordinator::router::scheduler::{MEMBERS_MAX, Member, Role, Work};
+use crate::coordinator::router::scheduler::member::{
+    Member, Mode, Recipient, Role, Work, may_share, named_slots,
+};
 use crate::coordinator::router::scope::Scope;
-use crate::feature::Feature;
 use crate::resp::Args;
 use crate::script::Script;
-use crate::server::{Call, Outcome, Queue};
+use crate::server::{Call, Client, Outcome, Queue, Wait};
+use crate::state::InFlight;
+use std::sync::Arc;
 
 /// A larger request that needs no transaction waits for the links, which carry it without a copy.
 const GUEST_BYTES_MAX: usize = 64 << 10;
 
-/// Returns the slots of the keys and channels that requests name.
-fn slots_of<'a>(requests: impl Iterator<Item = (Found, Args<'a>)>) -> impl Iterator<Item = u16> {
-    requests.flat_map(|(found, args)| {
-        let channel = (found.row.route == Route::Channel).then_some(1);
-        found.row.keys.positions(args).chain(channel).map(move |at| slot_of(args.at(at)))
-    })
-}
-
-/// Returns whether a command may be part of a batch. A repeated attempt would change the variables of a function's
-/// library twice, and a command about all keys would lock out all other transactions.
-fn is_mergeable(call: &Call<'_>, found: Found) -> bool {
-    let row = found.row;
-    let is_keyed =
-        matches!(row.route, Route::OneSlot | Route::Split(_) | Route::Combine | Route::Channel);
-    // Monitors would see the client's next request before the calls of a script.
-    let is_fit = |runs| runs != Runs::Function && call.server.monitors.is_empty();
-    is_keyed
-        && found.runner == Runner::Handler
-        && row.flags & (flag::ADMIN | flag::NO_MULTI | flag::FILLS) == 0
-        && row.run.runs.map_or(row.route == Route::Channel || !row.keys.is_none(), is_fit)
-}
-
 impl Coordinator {
-    fn has_batches(&self, call: &Call<'_>) -> bool {
-        call.session.caching.is_none()
-            && self.router.has_transactions()
-            && call.server.metadata.supports(Feature::Batches)
+    /// Returns the client of a request, and how the request is executed.
+    pub(super) fn origin(call: &Call<'_>) -> (Arc<Client>, Mode) {
+        let session = &*call.session;
+        let mode = Mode { db: session.db(), proto: session.proto(), is_quiet: session.is_quiet };
+        (session.client.clone(), mode)
     }
 
-    /// Returns whether a request outside of MULTI may be a member of a batch.
-    pub(super) fn may_queue(&self, call: &Call<'_>, found: Found, args: Args<'_>) -> bool {
+    /// Returns the outcome of a request that runs a script elsewhere. Monitors must see the script's calls before the
+    /// client's next request.
+    pub(super) fn after_script(call: &Call<'_>) -> Outcome {
+        if call.server.monitors.is_empty() { Outcome::Pending } else { Outcome::UnderWay }
+    }
+
+    /// Returns whether a request outside of MULTI may share a batch. A node tracks the reads of a batch for only one client.
+    pub(super) fn may_queue(call: &Call<'_>, found: Found, args: Args<'_>) -> bool {
         let may_block = || found.row.run.wait.is_some_and(|wait| !matches!(wait(args), Ok(None)));
-        self.has_batches(call) && is_mergeable(call, found) && !may_block()
+        call.session.caching.is_none() && may_share(found) && !may_block()
     }
 
-    /// Returns whether an EXEC may be a member of a batch.
-    pub(super) fn may_queue_all(&self, call: &Call<'_>, queue: &Queue) -> bool {
-        self.has_batches(call)
+    /// Returns whether an EXEC may share a batch.
+    pub(super) fn may_queue_all(call: &Call<'_>, queue: &Queue) -> bool {
+        call.session.caching.is_none()
             && call.session.watching.is_none()
-            && queued(queue).all(|(found, _)| is_mergeable(call, found))
+            && queued(queue).all(|(found, _)| may_share(found))
     }
 
     /// Returns whether requests for one node would wait there for the locks of this worker's transactions.
@@ -67,15 +54,17 @@ impl Coordinator {
         let scheduler = &self.router.scheduler;
         !scheduler.is_idle()
             && call.replies.borrow().waiting() == 0
-            && scheduler.wants_any(slots_of(requests))
+            && scheduler.wants_any(named_slots(requests))
     }
 
     /// Returns whether the client has requests in the queue, which its next one must join or wait for.
     #[inline]
     pub(super) fn has_queued(call: &mut Call<'_>) -> bool {
-        let are_queued = &mut call.session.in_flight.are_queued;
-        *are_queued = *are_queued && call.replies.borrow().waiting() > 0;
-        *are_queued
+        let in_flight = &mut call.session.routing.in_flight;
+        if *in_flight == InFlight::Queued && call.replies.borrow().waiting() == 0 {
+            *in_flight = InFlight::Anywhere;
+        }
+        *in_flight == InFlight::Queued
     }
 
     /// Returns the role of a request behind others of its client. `None` if it has to wait for them instead.
@@ -104,7 +93,7 @@ impl Coordinator {
         {
             return self.execute_by_links(call, found, args, 0);
         }
-        if !self.may_queue(call, found, args) {
+        if !Self::may_queue(call, found, args) {
             return Outcome::Wait;
         }
         let mut needs_batch =
@@ -129,14 +118,14 @@ impl Coordinator {
         (found, args): (Found, Args<'_>),
         script: &Script,
     ) -> Option<Outcome> {
-        let role = match std::mem::take(&mut call.session.in_flight.prefers_batch) {
+        let role = match matches!(call.wait, Wait::Order) {
             true => Role::Transaction,
             false => {
                 self.contend(call, std::iter::once((found, args))).then_some(Role::Contender)?
             }
         };
         let is_simple = self.router.returned.is_simple(&script.digest);
-        if is_simple == Some(false) || !self.may_queue(call, found, args) {
+        if is_simple == Some(false) || !Self::may_queue(call, found, args) {
             return None;
         }
         let outcome = self.queue_request(call, (found, args), role);
@@ -161,25 +150,13 @@ impl Coordinator {
         work: Work,
         role: Role,
     ) -> Outcome {
-        *call.pending = None;
-        let in_flight = &mut call.session.in_flight;
-        (in_flight.are_queued, in_flight.are_scripts, in_flight.prefers_batch) =
-            (true, false, false);
-        let mut slots = Vec::from_iter(slots_of(work.requests()));
-        slots.sort_unstable();
-        slots.dedup();
-        let member = Member {
-            // A batch bounds the size of its replies itself.
-            caller: Caller::reserve(call, command, work.bytes(), true),
-            work,
-            role,
-            db: call.session.db(),
-            client: call.session.client.clone(),
-            slots,
-            company_max: MEMBERS_MAX,
-            is_overdue: false,
-        };
-        self.router.scheduler.push(member, call.server);
-        Outcome::Pending
+        call.session.routing.in_flight = InFlight::Queued;
+        let has_script = work.requests().any(|(found, _)| found.row.run.runs.is_some());
+        // A batch bounds the size of its replies itself.
+        let recipient = Recipient::Client(Caller::reserve(call, command, work.bytes(), true));
+        self.router
+            .scheduler
+            .push(Member::new(Self::origin(call), work, role, recipient), call.server);
+        if has_script { Self::after_script(call) } else { Outcome::Pending }
     }
 }

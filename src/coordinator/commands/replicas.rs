@@ -19,10 +19,10 @@ impl Coordinator {
         found: Found,
         args: Args<'_>,
     ) -> Outcome {
-        let (router, since) = (self.router.shared(), call.started);
+        let router = self.router.shared();
         let count = move |is_for_disks| Coordinator { router: router.clone() }.count(is_for_disks);
         call.wait_for_replicas((found, args), count)
-            .unwrap_or_else(|| self.run_plan(call, found, args, since, Ok(Planned::Local)))
+            .unwrap_or_else(|| self.run_plan(call, found, args, Ok(Planned::Local)))
     }
 
     async fn count(self, is_for_disks: bool) -> Option<Copies> {

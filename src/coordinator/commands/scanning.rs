@@ -21,7 +21,7 @@ impl Coordinator {
         join: Join,
     ) -> Outcome {
         let (router, mut scan) = (self.router.clone(), Scan::new(call.server, args));
-        let (db, class) = (call.session.db(), call.session.link_class);
+        let (db, class) = (call.session.db(), call.session.routing.link_class);
         let caller = Caller::reserve(call, found.id, args.payload_len(), false);
         let mut asked = router.ask(&caller, class, parts, join);
         spawn_local(async move {

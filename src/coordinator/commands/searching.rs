@@ -50,7 +50,7 @@ impl Coordinator {
         let task = Task {
             router: self.router.clone(),
             caller: Caller::reserve(call, found.id, request.memory(), false).watched(),
-            class: call.session.link_class,
+            class: call.session.routing.link_class,
             user: call.session.user.clone(),
             client: call.session.client.clone(),
             found,

@@ -17,13 +17,12 @@ use bytes::Bytes;
 impl Coordinator {
     /// Subscribes, if the nodes that send the messages are up. No message after the reply is missed.
     pub(super) fn subscribe(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
-        let since = Self::first_try(call);
         {
             let routes = self.router.routes();
             let is_pattern = found.topic() == Topic::Pattern;
             let needs_all = is_pattern || args.from(1).any(is_of_events);
             if needs_all && (routes.table().is_awaited() || routes.awaits_any_takeover()) {
-                return self.try_later(call, since);
+                return self.try_later(call);
             }
             if needs_all && !routes.are_all_up(Class::Fast) {
                 return call.reject_request(Error::CLUSTER_DOWN);
@@ -32,7 +31,7 @@ impl Coordinator {
                 match self.router.node_of(&routes, slot_of(name)) {
                     Ok(node) if routes.is_up(node) => {}
                     Err(Stop::Fail(error)) => return call.reject_request(error),
-                    Err(Stop::Wait) => return self.try_later(call, since),
+                    Err(Stop::Wait) => return self.try_later(call),
                     Ok(_) => return call.reject_request(Error::CLUSTER_DOWN),
                 }
             }

@@ -12,7 +12,7 @@
 //! PING makes a round trip on these connections. So, as in Redis, its reply follows the invalidations of all writes that
 //! were acknowledged before it was sent.
 
-use super::{Retry, switch_links};
+use super::switch_links;
 use crate::command::{Action, Found, Group, Route, flag, queued};
 use crate::coordinator::Coordinator;
 use crate::coordinator::backend::dial::is_full;
@@ -28,7 +28,6 @@ use crate::server::{Call, Outcome, Queue, sleep};
 use crate::state::Caching;
 use crate::stats::Timestamp;
 use crate::task::spawn_local;
-use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -91,7 +90,7 @@ impl Coordinator {
     /// are reported, returns the links and the request.
     fn adapt_links(&self, call: &mut Call<'_>) -> Option<(Rc<Router>, ArgsBuf)> {
         let proto = call.session.proto();
-        call.session.uses_own_links = false;
+        call.session.routing.uses_own_links = false;
         let caching = call.session.caching.as_mut();
         caching.and_then(|caching| self.renew_own(caching, proto))
     }
@@ -114,10 +113,8 @@ impl Coordinator {
     /// Returns whether a PING must wait for invalidations that nodes may have sent. If so, the client is woken when they
     /// have arrived.
     fn awaits_invalidations(&self, call: &mut Call<'_>) -> bool {
-        if let Some(Retry::Invalidations(pinged)) = Retry::of(call) {
-            return !pinged.get();
-        }
-        let Some(own) = self.router.own(call.session.client.id) else { return false };
+        let own = self.router.own(call.session.client.id);
+        let Some(own) = own.filter(|_| !call.wait.has_begun()) else { return false };
         let (request, mut asked) = (ArgsBuf::build(&[b"PING"]), Vec::new());
         // The client may have read keys before HELLO changed the version.
         for proto in [Proto::Resp2, Proto::Resp3] {
@@ -131,15 +128,12 @@ impl Coordinator {
         if asked.is_empty() {
             return false;
         }
-        let (pinged, client) = (Rc::new(Cell::new(false)), call.session.client.clone());
-        Retry::Invalidations(pinged.clone()).keep(call);
-        spawn_local(async move {
+        call.await_first(async {
             for reply in asked {
                 // A link that breaks invalidates all keys.
                 drop(reply.await);
             }
-            pinged.set(true);
-            client.wake();
+            Ok(())
         });
         true
     }
@@ -240,28 +234,25 @@ impl Coordinator {
     }
 
     /// Executes the queue of a client with tracking, or one that `turns` it on or off.
-    pub(super) fn exec_tracked(&self, call: &mut Call<'_>, queue: Queue, turns: bool) -> Outcome {
-        if turns && call.pending.is_none() && call.replies.borrow().waiting() > 0 {
-            call.session.queue = Some(Box::new(queue));
+    pub(super) fn exec_tracked(&self, call: &mut Call<'_>, queue: &Queue, turns: bool) -> Outcome {
+        if turns && call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
         }
         let may_read =
             |found: Found| found.row.has(flag::READONLY) || found.row.group == Group::Scripting;
-        let reads = queued(&queue).any(|(found, _)| may_read(found) && !found.row.keys.is_none());
+        let reads = queued(queue).any(|(found, _)| may_read(found) && !found.row.keys.is_none());
         // Reads before CLIENT CACHING NO count, although the client is not in that state any more afterwards.
-        let opts = queued(&queue).any(|(found, _)| found.action == Action::Caching);
+        let opts = queued(queue).any(|(found, _)| found.action == Action::Caching);
         // The node would track any read on the client's own links, even if OPTIN or OPTOUT excludes it.
         let only_writes =
-            !reads && !turns && queued(&queue).any(|(found, _)| found.row.has(flag::WRITE));
+            !reads && !turns && queued(queue).any(|(found, _)| found.row.has(flag::WRITE));
         let own = self.own_for(call, only_writes);
-        // A transaction across nodes only asks the connections of a watch about the watched keys.
-        let is_across = matches!(Retry::of(call), Some(Retry::Commit { .. }));
-        let uses_watch = call.session.watching.is_some() && !is_across;
+        // A transaction across nodes has taken the watch away by the time of its reply. It reads nothing on those connections.
+        let uses_watch = call.session.watching.is_some();
         // Reads on the connections that watch keys (WATCH) are not tracked. Nor are those on the shared links, even if
         // a command in the queue asks for it, since the nodes execute their parts first.
         let is_untracked = reads && (turns || own.is_none() || uses_watch);
-        if call.pending.is_none() && !Self::switch_to(call, own.is_some()) {
-            call.session.queue = Some(Box::new(queue));
+        if !Self::switch_to(call, own.is_some()) {
             return Outcome::Wait;
         }
         let outcome = match own {
@@ -297,7 +288,7 @@ impl Coordinator {
             return self.router.own(client);
         }
         // Each node's report of a flush wakes a waiting EXEC. That is no new request.
-        if !writes || call.pending.is_none() {
+        if !writes || !call.wait.has_begun() {
             tracker.note_request();
         }
         Some(own)
@@ -305,6 +296,6 @@ impl Coordinator {
 
     /// Switches between the client's own and the shared links. Returns false while replies on the others are pending.
     fn switch_to(call: &mut Call<'_>, own: bool) -> bool {
-        switch_links(call.replies, &mut call.session.uses_own_links, own)
+        switch_links(call.replies, &mut call.session.routing.uses_own_links, own)
     }
 }

@@ -80,7 +80,7 @@ impl Coordinator {
 
     /// Returns the local node that can execute a client's whole transaction.
     pub(crate) fn node_of_queue(&self, call: &Call<'_>, queue: &Queue) -> Option<usize> {
-        let is_contender = self.contend(call, queued(queue)) && self.may_queue_all(call, queue);
+        let is_contender = self.contend(call, queued(queue)) && Self::may_queue_all(call, queue);
         self.router.node_of_queue(queue, dedicated_links(call.session)).filter(|_| !is_contender)
     }
 
@@ -136,14 +136,13 @@ impl Coordinator {
         if call.replies.borrow().waiting() > 0 || self.moves_watch_to_link(call) {
             return Outcome::Wait;
         }
-        let since = Self::first_try(call);
         let (db, proto) = (call.session.db(), call.session.proto());
         let mut by_node: Vec<(usize, Vec<&[u8]>)> = Vec::new();
         let routes = self.router.routes();
         for key in args.from(1) {
             let node = match self.router.node_of(&routes, slot_of(key)) {
                 Ok(node) => node,
-                Err(Stop::Wait) => return self.try_later(call, since),
+                Err(Stop::Wait) => return self.try_later(call),
                 Err(Stop::Fail(error)) => return call.reject_request(error),
             };
             match by_node.iter_mut().find(|(known, _)| *known == node) {

@@ -9,7 +9,7 @@
 use super::failure::FailedExec;
 use super::merge::{Join, merged};
 use super::users::{as_user, carried};
-use super::{Part, Planned, Stop, one_slot};
+use super::{Part, Planned, Stop};
 use crate::cluster::SlotTable;
 use crate::command::{
     Found, PredictedSession, Route, flag, queued, script_keys, script_named, with_text,
@@ -19,7 +19,6 @@ use crate::resp::{Args, ArgsBuf, EXEC, Error, ErrorCode, MULTI, Output, Proto};
 use crate::script::Digest;
 use crate::server::failure::{Failure, NodeReply};
 use crate::server::{Queue, Server, Session};
-use crate::state::Atomicity;
 use crate::state::transactions::ledger::UNKEPT;
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
@@ -46,17 +45,29 @@ pub(crate) enum Origin {
 
 impl Origin {
     /// Returns the reply to a command that this server takes no part in, given the nodes' replies to a commit.
-    pub(crate) fn reply(self, proto: Proto, replies: &[Bytes]) -> Bytes {
-        self.reply_from(proto, &NodeReplies::new(replies.to_vec()))
-    }
-
-    /// Does the same with replies that are parsed already.
-    pub(crate) fn reply_from(self, proto: Proto, replies: &NodeReplies) -> Bytes {
+    pub(crate) fn reply(self, proto: Proto, replies: &NodeReplies) -> Bytes {
         match self {
             Origin::Known(reply) => reply,
             Origin::Local => encode_error(&Error::CLUSTER_DOWN),
             Origin::Nodes { mut sources, join, .. } => replies.merge(&mut sources, &join, proto),
         }
+    }
+}
+
+/// What a request has committed in a transaction across nodes.
+pub(crate) struct Committed {
+    /// One for each command.
+    pub(crate) steps: Vec<Step>,
+    pub(crate) replies: NodeReplies,
+}
+
+impl Committed {
+    /// Returns the reply to a request that is no EXEC.
+    pub(crate) fn reply(mut self) -> Bytes {
+        self.steps
+            .pop()
+            .map(|step| step.origin.reply(step.proto, &self.replies))
+            .unwrap_or_default()
     }
 }
 
@@ -170,13 +181,6 @@ pub(crate) fn plan(
             follow(server, args, &mut predicted);
         }
         is_flushed |= found.row.has(flag::FORGETS_SCRIPTS);
-        // The values would not be read atomically from several nodes, and which slots share a node can change.
-        if found.row.route == Route::Combine
-            && server.atomicity() == Atomicity::Node
-            && one_slot(found, args) == Err(Error::CROSS_SLOT)
-        {
-            return Err(apart());
-        }
         let origin = match plan(found, db, args) {
             Ok(Planned::Here(reply)) => Origin::Known(reply),
             Ok(Planned::Local) => Origin::Local,
@@ -256,7 +260,7 @@ impl Transaction {
     /// # Errors
     ///
     /// Not all nodes have executed their parts. The error is the reply to EXEC.
-    fn check(&self, replies: &[NodeReply]) -> Result<NodeReplies, Bytes> {
+    pub(crate) fn check(&self, replies: &[NodeReply]) -> Result<NodeReplies, Bytes> {
         let mut found = Vec::with_capacity(replies.len());
         for reply in replies {
             match reply.as_ref().ok().and_then(|reply| Some((reply.clone(), elements(reply)?))) {
@@ -348,6 +352,7 @@ pub(crate) fn refusal(reply: &NodeReply, reason: &[u8]) -> NodeReply {
 }
 
 /// Replies to EXEC or to a commit, each with the positions of its elements.
+#[derive(Default)]
 pub(crate) struct NodeReplies(Vec<(Bytes, Vec<Range<usize>>)>);
 
 impl NodeReplies {

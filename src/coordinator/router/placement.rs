@@ -60,7 +60,7 @@ impl Router {
                     !needs_others(found, args)
                         && (row.route != Route::OneSlot || one_slot(found, args).is_ok())
                 };
-                sole.filter(|_| self.has_transactions()).unwrap_or_else(|| {
+                self.sole_for_any_keys().map(Place::Local).unwrap_or_else(|| {
                     match self.scope(found, args) {
                         Ok(Scope::OneNode(node)) => self.place_of_node(Some(node)),
                         Ok(Scope::OneSlot) => by_keys(),

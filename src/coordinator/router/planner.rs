@@ -2,6 +2,7 @@
 
 use super::Router;
 use super::routes::Routes;
+use super::scope::Scope;
 use crate::cluster::{now_ms, slot_of};
 use crate::command::{Action, Found, Group, Merge, Route, config_changes, flag};
 use crate::config::Setting;
@@ -70,15 +71,12 @@ impl Router {
                 Ok(slot) => {
                     Planned::Parts(vec![Part::whole(node_of(slot)?, db, args)], Join::Whole)
                 }
-                Err(error) => {
-                    let may_cross = error == Error::CROSS_SLOT && self.has_transactions();
-                    match if may_cross { self.only_node(found, args)? } else { None } {
-                        Some(node) => {
-                            Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole)
-                        }
-                        None => plan::apart(node_of, db, found, args, error)?,
+                Err(error) => match self.scope(found, args)? {
+                    Scope::OneNode(node) if error == Error::CROSS_SLOT => {
+                        Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole)
                     }
-                }
+                    _ => plan::apart(node_of, db, found, args, error)?,
+                },
             },
             Route::Split(merge) => {
                 plan::split(table.nodes().len(), node_of, db, found, args, merge)?

@@ -1,11 +1,8 @@
 //! The scripts that nodes have returned because they need other nodes, and what scripts have cost in a transaction.
 
 use crate::script::{Digest, Script};
-use crate::task::spawn_local;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::pin::Pin;
-use std::rc::Rc;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 /// Maximum number of scripts that a worker remembers.
@@ -19,8 +16,6 @@ const SHORT_RUN: Duration = Duration::from_millis(1);
 
 /// A hash of a script's name, and the slot of its first key: a script may need other nodes for only some queues.
 pub(crate) type Usage = (u16, u16);
-
-type Run = Pin<Box<dyn Future<Output = ()>>>;
 
 /// How often a script bypasses its node. That doubles whenever it is returned again.
 #[derive(Default)]
@@ -42,8 +37,6 @@ struct LastRun {
 pub(crate) struct Returned {
     last_runs: RefCell<HashMap<Digest, LastRun>>,
     remembered: RefCell<BTreeMap<Usage, Bypasses>>,
-    /// By client: those behind the one that runs.
-    queues: Rc<RefCell<HashMap<u64, VecDeque<Run>>>>,
 }
 
 impl Returned {
@@ -105,21 +98,5 @@ impl Returned {
 
     pub(crate) fn forget(&self, usage: Usage) {
         self.remembered.borrow_mut().remove(&usage);
-    }
-
-    /// Runs a client's script after those that were returned before.
-    pub(crate) fn run_in_turn(&self, client: u64, run: Run) {
-        if let Some(queue) = self.queues.borrow_mut().get_mut(&client) {
-            return queue.push_back(run);
-        }
-        let queues = self.queues.clone();
-        queues.borrow_mut().insert(client, VecDeque::from([run]));
-        spawn_local(async move {
-            let next = || queues.borrow_mut().get_mut(&client)?.pop_front();
-            while let Some(run) = next() {
-                run.await;
-            }
-            queues.borrow_mut().remove(&client);
-        });
     }
 }

@@ -8,105 +8,33 @@
 //!    its slots. There is no timer: all other requests start when the input that has arrived is queued.
 //! 2. A request that waits for a slot keeps later ones from its slots, so that it cannot starve.
 //! 3. A connection's requests stay in order, since they are in one batch or wait for each other.
+//! 4. A request that cannot share a batch is a batch of one.
 //!
 //! The locks at the nodes make batches correct. This queue only spares them conflicts within a worker.
 
-use crate::cluster::{NodeId, slot_of};
-use crate::command::{Found, queued};
-use crate::coordinator::plan::gather::Caller;
-use crate::resp::{Args, ArgsBuf};
-use crate::server::{Client, Queue, Server, sleep};
+pub(crate) mod member;
+
+use crate::cluster::NodeId;
+use crate::server::{Server, sleep};
 use crate::slot::SLOTS;
+use member::{MEMBERS_MAX, Member, Role};
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The most members of a batch, their commands, and the bytes of those. The first member may exceed that alone.
-pub(crate) const MEMBERS_MAX: usize = 1024;
+/// The most commands of a batch, and the most bytes of those. The first member may exceed that alone.
 const COMMANDS_MAX: usize = 8192;
 const BYTES_MAX: usize = 4 << 20;
 /// Interval at which a client that does not read its replies is checked.
 const UNREAD_CHECK: Duration = Duration::from_millis(2);
-
-pub(crate) enum Work {
-    Request(Found, ArgsBuf),
-    Exec(Queue),
-}
-
-/// Why a request is in the queue. Only a `Transaction` draws in the requests of other connections, and a `Guest` draws
-/// in none. Otherwise the queue would never empty, and requests that need no transaction would stay slow.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Role {
-    /// It needs several nodes, or the links cannot keep its order.
-    Transaction,
-    /// It is an EXEC or script for one node, which would wait there for the locks of this queue.
-    Contender,
-    /// It follows one of these on its connection.
-    Guest,
-}
-
-/// A request in the queue, or in a batch.
-pub(crate) struct Member {
-    pub(crate) work: Work,
-    pub(crate) role: Role,
-    pub(crate) db: u8,
-    pub(crate) client: Arc<Client>,
-    pub(crate) caller: Caller,
-    /// Those of its declared keys, sorted.
-    pub(crate) slots: Vec<u16>,
-    /// The most members that its batch may have.
-    pub(crate) company_max: usize,
-    /// An earlier request of its connection has waited for a table in vain, so this one does not wait again.
-    pub(crate) is_overdue: bool,
-}
-
-impl Work {
-    pub(crate) fn requests(&self) -> impl Iterator<Item = (Found, Args<'_>)> {
-        let (request, queue) = match self {
-            Work::Request(found, args) => (Some((*found, args.args())), None),
-            Work::Exec(queue) => (None, Some(queue)),
-        };
-        request.into_iter().chain(queue.into_iter().flat_map(queued))
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        match self {
-            Work::Request(_, args) => args.memory(),
-            Work::Exec(queue) => queue.bytes,
-        }
-    }
-
-    fn commands(&self) -> usize {
-        match self {
-            Work::Request(..) => 1,
-            Work::Exec(queue) => queue.commands.len(),
-        }
-    }
-}
-
-impl Member {
-    pub(crate) fn requests(&self) -> impl Iterator<Item = (Found, Args<'_>)> {
-        self.work.requests()
-    }
-
-    /// Counts a wait for the first of its keys whose slot meets a condition.
-    pub(crate) fn note_wait(&self, server: &Server, is_awaited: impl Fn(u16) -> bool) {
-        let mut keys = self
-            .requests()
-            .flat_map(|(found, args)| found.row.keys.positions(args).map(move |at| args.at(at)));
-        let key = keys.find(|key| is_awaited(slot_of(key)));
-        key.into_iter().for_each(|key| server.transactions.note_wait(key));
-    }
-}
 
 /// The members of one transaction.
 #[derive(Default)]
 pub(crate) struct Batch {
     pub(crate) members: Vec<Member>,
     /// The slots for which other requests wait in the queue.
-    claimed: Vec<u16>,
+    pub(crate) claimed: Vec<u16>,
     commands: usize,
     bytes: usize,
     company_max: usize,
@@ -118,14 +46,14 @@ impl Batch {
     fn has_room_for(&self, member: &Member) -> bool {
         self.members.is_empty()
             || !self.is_full
-                && self.members.len() < self.company_max.min(member.company_max)
+                && self.members.len() < self.company_max.min(member.company_max())
                 && self.commands + member.work.commands() <= COMMANDS_MAX
                 && self.bytes + member.work.bytes() <= BYTES_MAX
     }
 
     fn add(&mut self, member: Member) {
         let earlier = if self.members.is_empty() { MEMBERS_MAX } else { self.company_max };
-        self.company_max = earlier.min(member.company_max);
+        self.company_max = earlier.min(member.company_max());
         self.commands += member.work.commands();
         self.bytes += member.work.bytes();
         self.claimed.extend(&member.slots);
@@ -193,7 +121,7 @@ impl State {
             let first = first_of_client.entry(member.client.id).or_insert_with(|| {
                 let is_running =
                     self.connections.get(&member.client.id).is_some_and(|it| it.running > 0);
-                let has_unread = !is_running && member.caller.has_unread_replies();
+                let has_unread = !is_running && member.has_unread_replies();
                 self.has_unread |= has_unread;
                 (!is_running && !has_unread).then_some(at)
             });
@@ -321,10 +249,10 @@ impl Scheduler {
         batches
     }
 
-    /// Lets the requests start that wait for the slots of a batch.
-    pub(crate) fn release_slots(&self, batch: &mut Batch) {
+    /// Lets the requests start that wait for the slots that a batch has claimed.
+    pub(crate) fn release_slots(&self, claimed: &mut Vec<u16>) {
         let state = &mut *self.state.borrow_mut();
-        state.set_claims(&std::mem::take(&mut batch.claimed), false);
+        state.set_claims(&std::mem::take(claimed), false);
         if !state.waiting.is_empty() {
             self.changed.notify_one();
         }
@@ -351,12 +279,12 @@ impl Scheduler {
     /// Forms a batch anew, with the members that have come since. Returns other batches that may start now.
     pub(crate) fn enlarge(&self, batch: &mut Batch) -> Vec<Batch> {
         // Without its claims, or with unread replies, its first member might have to wait.
-        let has_unread = batch.members.iter().any(|it| it.caller.has_unread_replies());
+        let has_unread = batch.members.iter().any(Member::has_unread_replies);
         if batch.claimed.is_empty() || has_unread || self.state.borrow().waiting.is_empty() {
             return Vec::new();
         }
         self.put_back(batch, 0, MEMBERS_MAX);
-        self.release_slots(batch);
+        self.release_slots(&mut batch.claimed);
         let mut batches = self.take_batches();
         *batch = batches.remove(0);
         batches

@@ -1,4 +1,4 @@
-//! Decides which requests need a transaction across nodes.
+//! Decides which requests need a transaction across nodes. No other file of the coordinator asks whether it has any.
 
 use super::Router;
 use super::dedicated::DedicatedLinks;
@@ -23,21 +23,32 @@ pub(crate) enum Scope {
 }
 
 impl Router {
-    pub(crate) fn has_transactions(&self) -> bool {
+    #[inline]
+    fn has_transactions(&self) -> bool {
         self.server.atomicity() != Atomicity::Node
+    }
+
+    /// Returns the local node that executes all requests with keys, whatever their slots.
+    #[inline]
+    pub(super) fn sole_for_any_keys(&self) -> Option<usize> {
+        self.sole().filter(|_| self.has_transactions())
+    }
+
+    /// Returns whether a script or a blocking command is atomic across nodes, wherever its keys are.
+    #[inline]
+    pub(crate) fn is_atomic(&self, found: Found) -> bool {
+        (found.row.run.runs.is_some() || found.row.run.wait.is_some()) && self.has_transactions()
     }
 
     /// Fails if the scope depends on a slot that has no primary now.
     pub(crate) fn scope(&self, found: Found, args: Args<'_>) -> Result<Scope, Stop> {
-        let (row, level) = (found.row, self.server.atomicity());
+        let (row, is_strict) = (found.row, self.server.atomicity() == Atomicity::Strict);
         let by_nodes = || Ok(self.only_node(found, args)?.map_or(Scope::Atomic, Scope::OneNode));
         match row.route {
-            _ if level == Atomicity::Node => Ok(Scope::Unlocked),
+            _ if !self.has_transactions() => Ok(Scope::Unlocked),
             _ if row.run.runs.is_some() => by_nodes(),
             // MSETEX, which has options to check, is no batch of a cache.
-            Route::Split(_) if level != Atomicity::Strict && row.run.check_slots.is_none() => {
-                Ok(Scope::Unlocked)
-            }
+            Route::Split(_) if !is_strict && row.run.check_slots.is_none() => Ok(Scope::Unlocked),
             Route::OneSlot | Route::Combine | Route::Split(_) => match one_slot(found, args) {
                 Ok(_) => Ok(Scope::OneSlot),
                 Err(_) if needs_others(found, args) => Ok(Scope::Atomic),

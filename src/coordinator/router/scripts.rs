@@ -10,29 +10,22 @@ use crate::coordinator::plan::Envelope;
 use crate::net::Stream;
 use crate::resp::{Args, ArgsBuf};
 use crate::script::{Digest, Script};
-use crate::server::{Client, Server};
+use crate::server::Server;
 use crate::stats::Timestamp;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 /// The scripts that a worker is looking up.
 #[derive(Default)]
 pub(crate) struct Lookups {
-    pub(crate) under_way: RefCell<HashMap<Digest, Rc<Lookup>>>,
+    /// The end of a lookup drops its sender.
+    pub(crate) under_way: RefCell<HashMap<Digest, watch::Sender<()>>>,
     /// A connection to each other coordinator that was asked. One lookup at a time uses them, so that many unknown
     /// scripts do not cause many connections.
     pub(crate) coordinators: Mutex<HashMap<NodeId, Stream>>,
-}
-
-/// The lookup of a script.
-#[derive(Default)]
-pub(crate) struct Lookup {
-    pub(crate) is_over: Cell<bool>,
-    /// The clients whose requests wait for it.
-    pub(crate) waiting: RefCell<Vec<Arc<Client>>>,
 }
 
 /// Prepares a link for a request that runs a script or function; `is_larder` says whether the node runs Larder.

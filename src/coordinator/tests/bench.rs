@@ -46,6 +46,8 @@ impl Bench {
         {
             config.set(&PARAMS[id as usize], &value.to_string()).unwrap();
         }
+        // The fake nodes have no locks.
+        config.set(&PARAMS[Setting::Atomicity as usize], "node").unwrap();
         let listeners = Listeners::bind("127.0.0.1:0", &config, "the test").unwrap();
         let server =
             Server::new(Role::Coordinator, config, None, workers, crate::command::entries());

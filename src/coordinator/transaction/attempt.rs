@@ -14,15 +14,14 @@ use crate::cluster::{NodeId, now_ms, slot_of};
 use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
 use crate::config::Setting;
 use crate::coordinator::link::participants::{Inbox, Line};
+use crate::coordinator::plan::transaction::NodeReplies;
 use crate::coordinator::plan::{Part, Stop};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::scope::concerns_all;
-use crate::resp::raw::elements;
 use crate::resp::{Args, Error, Proto};
-use crate::server::Client;
 use crate::slot::Rules;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Replying, Verb};
-use crate::state::transactions::ledger::{ABORTED, CONFLICT, SPLIT, Slots, UNKEPT};
+use crate::state::transactions::ledger::{ABORTED, CONFLICT, SPLIT, Slots};
 use crate::state::{Allowance, colocation};
 use crate::stats::unix_us;
 use crate::stats::{CommonPrefix, Timestamp};
@@ -56,8 +55,10 @@ pub(crate) enum Halt {
     Fail(Error),
     /// The member of a batch at this position gets the error, since its script or its client was killed.
     Killed { member: u16, error: Error },
-    /// A node wants a batch to end before the member at this position.
+    /// A batch has to end before the member at this position.
     Split { member: u16 },
+    /// The batch has lost members after another halt, which may have been a `Fail`.
+    Shrunk { has_failed: bool },
     /// A node has not confirmed the commit.
     InDoubt,
 }
@@ -127,7 +128,7 @@ struct Participant {
 
 /// Whether a node whose memory is full refuses a transaction that may need more memory there.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Room {
+pub(super) enum Room {
     Unneeded,
     Needed,
     /// After a refusal, the transaction is repeated, so that a script gets the error and can handle it.
@@ -199,7 +200,7 @@ pub(crate) struct Attempt {
     /// The bytes of the replies that it has computed, and keeps until its commit.
     kept: usize,
     allowance: Allowance,
-    /// One for each member of a batch so far, or else only one.
+    /// One for each member so far. Until the first one begins, there is one for the locks of all.
     shares: Vec<Share>,
     copies: Copies,
     /// It has asked for locks or replies since it last waited for the nodes, which it has done so often.
@@ -212,18 +213,12 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
-    pub(super) fn new(
-        router: Rc<Router>,
-        own: Option<Rc<Router>>,
-        is_quiet: bool,
-        room: Room,
-        findings: Findings,
-    ) -> Self {
+    pub(super) fn new(router: Rc<Router>, own: Option<Rc<Router>>, findings: Findings) -> Self {
         Attempt {
             router,
             own,
-            is_quiet,
-            room,
+            is_quiet: false,
+            room: Room::Unneeded,
             findings,
             phase: Phase::Open,
             unread: Vec::new(),
@@ -244,8 +239,9 @@ impl Attempt {
         }
     }
 
-    /// After a conflict, waits for the locks that the earlier attempts have needed.
-    pub(super) async fn begin(&mut self) -> Result<(), Halt> {
+    /// After a conflict, waits for the locks of these slots, and of those that the earlier attempts have needed.
+    pub(crate) async fn begin(&mut self, slots: &Slots) -> Result<(), Halt> {
+        self.findings.slots.add(slots);
         if colocation::hold().is_some() {
             return Err(Halt::Again);
         }
@@ -270,7 +266,9 @@ impl Attempt {
     /// Gives up its locks and writes, and returns what the next attempt has to know.
     pub(super) fn abort(mut self, halt: &Halt) -> Findings {
         let mut findings = std::mem::take(&mut self.findings);
-        if matches!(halt, Halt::Conflict) {
+        if matches!(halt, Halt::Shrunk { .. }) {
+            findings.slots = Slots::NONE;
+        } else if matches!(halt, Halt::Conflict) {
             findings.conflicts += 1;
             findings.is_ordered |= self.waited_at.is_some() || findings.conflicts > 2;
             // Transactions that meet at several nodes must agree on one, or each would hold what the other needs.
@@ -325,7 +323,7 @@ impl Attempt {
     }
 
     /// Makes nodes whose memory is full refuse it, if it may need more there.
-    pub(super) fn need_room(&mut self) {
+    pub(crate) fn need_room(&mut self) {
         if self.room == Room::Unneeded {
             self.room = Room::Needed;
         }
@@ -635,30 +633,9 @@ impl Attempt {
         self.replies().await.map(drop)
     }
 
-    /// Commits unless the server has closed the client's connection. The client may have gone on with a new connection
-    /// while this transaction waited, and would find its older write applied after its newer ones.
-    pub(crate) async fn commit_for(&mut self, client: &Client) -> Result<Vec<Bytes>, Halt> {
-        self.prepare().await?;
-        if client.is_killed() {
-            return Err(Halt::Fail(Error::new("ERR the connection was closed")));
-        }
-        self.commit().await
-    }
-
-    /// Commits. Returns, for each participant, the array of the replies that were left for now. What the transaction has
-    /// read counts only if this succeeds.
-    pub(crate) async fn commit(&mut self) -> Result<Vec<Bytes>, Halt> {
-        let replies = self.commit_batch().await?;
-        let lacks_any = |reply: &Bytes| {
-            elements(reply).unwrap_or_default().into_iter().any(|at| reply[at] == *UNKEPT)
-        };
-        let was_asked = self.phase == Phase::Inquired;
-        let is_known = self.unconfirmed.is_empty() && !(was_asked && replies.iter().any(lacks_any));
-        if is_known { Ok(replies) } else { Err(Halt::InDoubt) }
-    }
-
-    /// Does the same, but also succeeds if only some participants confirm. The others get empty replies.
-    pub(crate) async fn commit_batch(&mut self) -> Result<Vec<Bytes>, Halt> {
+    /// Commits. Returns, for each participant, the array of the replies that were left for now, or nothing if the participant
+    /// has not confirmed. What a member has read counts only if [`Attempt::is_confirmed`] says so.
+    pub(crate) async fn commit(&mut self) -> Result<NodeReplies, Halt> {
         self.prepare().await?;
         self.share_time().await?;
         let bytes_max = match self.router.server().config.clients_limit() {
@@ -691,10 +668,10 @@ impl Attempt {
             self.phase = Phase::Inquired;
             let replies = outcome?;
             self.unconfirmed.extend((0..replies.len()).filter(|&at| replies[at].is_empty()));
-            return Ok(replies);
+            return Ok(NodeReplies::new(replies));
         }
         self.end(Verb::End);
-        Ok(replies?)
+        Ok(NodeReplies::new(replies?))
     }
 
     /// Waits until the parties, or their standbys, have decided a commit that not all have confirmed.

@@ -1,4 +1,4 @@
-//! Executes several requests as one transaction, so that they share its round trips and the syncs of its logs.
+//! Executes requests as one transaction, so that they share its round trips and the syncs of its logs.
 //!
 //! The requests are the *members* of the batch, and may come from several clients (`coordinator/router/scheduler.rs`).
 //! The nodes see one transaction with the commands of all members in order, so the rules of `cluster/commit.rs` hold
@@ -10,18 +10,23 @@
 //! | a member's client or script is killed | The others are tried again without that member. |
 //! | a node asks to end the batch before a member (`node/participant/batch.rs`) | The rest returns to the queue. |
 //! | the members so far took long, or have large replies | The rest returns to the queue. |
+//! | a member runs for `busy-reply-threshold` | The batch ends before it, or behind it if it is the first. Its script starts again. |
 //! | a node does not confirm the commit | Only the members that used this node are in doubt. |
 
-use super::attempt::{Attempt, Halt, Mode, Room, When};
+use super::attempt::{Attempt, Halt, Mode, When};
 use super::txn::Txn;
 use super::{command, queue, script};
 use crate::command::scripting::program::Catalog;
 use crate::command::{Found, PredictedSession, Route, flag};
-use crate::coordinator::plan::transaction::{NodeReplies, Origin, Step, Transaction};
+use crate::config::Setting;
+use crate::coordinator::plan::transaction::{Committed, NodeReplies, Origin, Step, Transaction};
 use crate::coordinator::router::Router;
-use crate::coordinator::router::scheduler::{Batch, Member, Role, Work};
+use crate::coordinator::router::scheduler::Batch;
+use crate::coordinator::router::scheduler::member::{Condition, Member, Recipient, Role, Work};
+use crate::coordinator::router::scope::concerns_all;
 use crate::resp::{Args, Error};
 use crate::server::failure::Failure;
+use crate::server::{Server, sleep};
 use crate::state::transactions::ledger::Slots;
 use crate::stats::Timestamp;
 use crate::task::spawn_local;
@@ -67,7 +72,7 @@ fn start(router: &Rc<Router>, batch: Batch) {
 
 /// Where the reply to a member comes from.
 enum Answer {
-    Request(Origin),
+    Request(Step),
     Exec(Vec<Step>),
 }
 
@@ -78,105 +83,119 @@ struct Run {
 
 impl Run {
     fn slots(&self) -> Slots {
-        self.batch.members.iter().flat_map(|member| &member.slots).copied().collect()
+        let members = &self.batch.members;
+        // No such command shares a batch.
+        if members[0].requests().any(|(found, _)| concerns_all(found)) {
+            return Slots::All;
+        }
+        members.iter().flat_map(|member| &member.slots).copied().collect()
     }
 
     /// Makes attempts until each member has its reply, or is back in the queue.
     async fn complete(mut self) {
-        let router = self.router.clone();
-        let mut txn = Txn::new(&router, false, Room::Unneeded);
-        txn.expect_conflict_at(router.scheduler.contested.get());
-        while let Some(first) = self.batch.members.first() {
-            if first.is_overdue {
-                txn.wait_no_longer();
-            }
-            txn.expect_slots(self.slots());
-            let mut attempt = txn.attempt();
-            let Err(halt) = self.attempt(&mut attempt).await else { break };
-            txn.abort(attempt, &halt);
-            let count = self.batch.members.len();
-            match halt {
-                Halt::Killed { member, error } => self.fail(member.into(), error.into()),
-                Halt::Split { member } if (1..count).contains(&member.into()) => {
-                    self.end_before(&mut txn, member.into())
-                }
-                Halt::Again | Halt::Fail(_) if count > 1 => self.end_before(&mut txn, count / 2),
-                halt => {
-                    if matches!(halt, Halt::Again | Halt::Fail(_)) {
-                        // Others must not wait for a node that they do not need.
-                        router.scheduler.release_slots(&mut self.batch);
-                    }
-                    if let Err(failure) = txn.recover(halt).await {
-                        while !self.batch.members.is_empty() {
-                            self.fail(0, failure.clone());
-                        }
-                    }
-                }
+        let (router, first) = (self.router.clone(), &self.batch.members[0]);
+        let links =
+            if let Recipient::Task(single) = &first.recipient { &single.router } else { &router };
+        let mut txn = Txn::new(links, router.scheduler.contested.get());
+        if first.is_overdue {
+            txn.wait_no_longer();
+        }
+        let run =
+            async |attempt: &mut Attempt| self.attempt(attempt).await.map_err(|it| self.shrink(it));
+        if let Err(failure) = txn.complete(run).await {
+            for member in std::mem::take(&mut self.batch.members) {
+                self.fail(member, failure.clone());
             }
         }
-        router.scheduler.release_slots(&mut self.batch);
+        router.scheduler.release_slots(&mut self.batch.claimed);
     }
 
-    /// Returns the members from a position on to the queue, and drops the slots that only they have needed.
-    fn end_before(&mut self, txn: &mut Txn, position: usize) {
-        self.router.scheduler.put_back(&mut self.batch, position, position);
-        txn.forget_slots();
+    /// Removes the members that a halt may concern, unless that would leave none. Returns the halt for those that are left.
+    fn shrink(&mut self, halt: Halt) -> Halt {
+        let (scheduler, count) = (&self.router.scheduler, self.batch.members.len());
+        let has_failed = matches!(halt, Halt::Fail(_));
+        match halt {
+            Halt::Killed { member, error } if count > 1 => {
+                let member = self.batch.members.remove(member.into());
+                self.fail(member, error.into());
+            }
+            Halt::Split { member } if (1..count).contains(&member.into()) => {
+                scheduler.put_back(&mut self.batch, member.into(), member.into());
+            }
+            Halt::Again | Halt::Fail(_) if count > 1 => {
+                scheduler.put_back(&mut self.batch, count / 2, count / 2);
+            }
+            Halt::Again | Halt::Fail(_) => {
+                // Others must not wait for a node that they do not need.
+                scheduler.release_slots(&mut self.batch.claimed);
+                return halt;
+            }
+            halt => return halt,
+        }
+        Halt::Shrunk { has_failed }
     }
 
-    fn fail(&mut self, position: usize, failure: Failure) {
-        let member = self.batch.members.remove(position);
+    fn fail(&self, member: Member, failure: Failure) {
         self.router.scheduler.finish(&member, failure == Failure::CLUSTER_DOWN);
-        refuse(&member, failure);
+        match member.recipient {
+            Recipient::Task(single) => drop(single.result.send(Err(failure))),
+            Recipient::Client(caller) => {
+                let is_exec = matches!(member.work, Work::Exec(_));
+                let failure = if is_exec { queue::failure(failure).into() } else { failure };
+                caller.answer(&failure.encode(), Timestamp::now());
+            }
+        }
     }
 
     /// Succeeds when all members of the batch are answered.
     async fn attempt(&mut self, attempt: &mut Attempt) -> Result<(), Halt> {
         let router = self.router.clone();
         let scheduler = &router.scheduler;
-        attempt.begin().await?;
+        attempt.begin(&self.slots()).await?;
         if attempt.has_waited() && attempt.conflicts() <= CONFLICTS_MAX {
             self.note_wait(attempt);
             scheduler.enlarge(&mut self.batch).into_iter().for_each(|other| start(&router, other));
         }
-        self.check_clients()?;
+        if !self.may_commit()? {
+            self.withdraw();
+            return Ok(());
+        }
         attempt.lock(self.slots()).await?;
-        let mut wanted = Vec::new();
-        for member in &self.batch.members {
-            let copied =
-                member.requests().filter(|&(found, args)| needs_values(&router, found, args));
-            for (found, args) in copied {
-                wanted.extend(found.row.keys.positions(args).map(|at| (member.db, args.at(at))));
-            }
-        }
-        attempt.copy(wanted).await?;
-        let (began, mut answers) = (Instant::now(), Vec::with_capacity(self.batch.members.len()));
-        for member in &self.batch.members {
-            let is_enough = attempt.round_trips() > ROUND_TRIPS_MAX
-                || attempt.kept_bytes() > KEPT_BYTES_MAX
-                || began.elapsed() > RUN_MAX;
-            if is_enough && !answers.is_empty() {
-                break;
-            }
-            attempt.begin_member(
-                answers.len() as u16,
-                member.caller.is_quiet,
-                member.role == Role::Transaction,
-            );
-            answers.push(submit(attempt, member, self.batch.members.len() > 1).await?);
-        }
+        let answers = self.submit_in_time(attempt).await?;
         let is_whole = answers.len() == self.batch.members.len();
         scheduler.put_back(&mut self.batch, answers.len(), 2 * answers.len());
         attempt.prepare().await?;
-        self.check_clients()?;
+        if !self.may_commit()? || self.has_watch_changed().await? {
+            self.withdraw();
+            return Ok(());
+        }
         if is_whole {
             scheduler.widen();
         }
         // The next batch asks for its locks directly behind this commit.
         scheduler.contested.set(attempt.contested());
-        scheduler.release_slots(&mut self.batch);
-        let replies = attempt.commit_batch().await?;
-        self.answer(attempt, answers, &NodeReplies::new(replies));
+        scheduler.release_slots(&mut self.batch.claimed);
+        let replies = attempt.commit().await?;
+        self.answer(attempt, answers, replies);
         Ok(())
+    }
+
+    /// Runs [`submit_all`], but lets nobody wait for a long script here. At the nodes, those who wait for it get `-BUSY`.
+    async fn submit_in_time(&mut self, attempt: &mut Attempt) -> Result<Vec<Answer>, Halt> {
+        let Batch { members, claimed, .. } = &mut self.batch;
+        {
+            let mut submitting = std::pin::pin!(submit_all(attempt, members));
+            tokio::select! {
+                biased;
+                answers = &mut submitting => return answers,
+                () = becomes_busy(self.router.server()) => {}
+            }
+            if members.len() == 1 {
+                self.router.scheduler.release_slots(claimed);
+                return submitting.await;
+            }
+        }
+        Err(Halt::Split { member: attempt.member().max(1) })
     }
 
     /// Counts a key of the first member at the node where the batch had to wait for another worker's transaction.
@@ -185,45 +204,80 @@ impl Run {
         self.batch.members[0].note_wait(self.router.server(), is_there);
     }
 
-    /// Fails if the server has closed the connection of a member. Its client may have gone on with a new connection, and
-    /// would find its older write applied after its newer ones.
-    fn check_clients(&self) -> Result<(), Halt> {
-        let killed = self.batch.members.iter().position(|member| member.client.is_killed());
-        let error = Error::new("ERR the connection was closed");
-        killed.map_or(Ok(()), |at| Err(Halt::Killed { member: at as u16, error }))
+    /// Returns whether the conditions of the members hold, as far as this server can tell.
+    fn may_commit(&self) -> Result<bool, Halt> {
+        self.check_clients()?;
+        Ok(match self.batch.members[0].condition() {
+            Condition::Connected | Condition::PutsBack => true,
+            Condition::Unchanged(watch) => watch.is_on(&self.router),
+            Condition::Blocked(blocked) => {
+                blocked.ticket.is_waiting() && !self.batch.members[0].client.has_left()
+            }
+        })
     }
 
-    fn answer(&mut self, attempt: &Attempt, answers: Vec<Answer>, replies: &NodeReplies) {
-        let (now, table) = (Timestamp::now(), self.router.routes().shared_table());
-        let stats = &self.router.server().transactions;
-        stats.note_batch(answers.len());
-        for (position, (member, answer)) in self.batch.members.drain(..).zip(answers).enumerate() {
+    /// Fails if the server has closed the connection of a member: see [`Condition::Connected`].
+    fn check_clients(&self) -> Result<(), Halt> {
+        let is_closed =
+            |it: &Member| it.client.is_killed() && !matches!(it.condition(), Condition::PutsBack);
+        let closed = self.batch.members.iter().position(is_closed);
+        let error = Error::new("ERR the connection was closed");
+        closed.map_or(Ok(()), |at| Err(Halt::Killed { member: at as u16, error }))
+    }
+
+    /// Asks the nodes about the keys that the only member watches, if there are any.
+    async fn has_watch_changed(&mut self) -> Result<bool, Halt> {
+        let Member { recipient: Recipient::Task(single), mode, .. } = &mut self.batch.members[0]
+        else {
+            return Ok(false);
+        };
+        let Condition::Unchanged(watch) = &mut single.condition else { return Ok(false) };
+        let has_changed = Box::pin(watch.has_changed(*mode)).await;
+        self.check_clients().map(|()| has_changed)
+    }
+
+    /// Ends a batch of one whose condition has ceased to hold.
+    fn withdraw(&mut self) {
+        for member in self.batch.members.drain(..) {
             self.router.scheduler.finish(&member, false);
-            let is_known = attempt.is_confirmed(position)
-                && match &answer {
-                    Answer::Request(origin) => replies.has(origin),
-                    Answer::Exec(steps) => steps.iter().all(|step| replies.has(&step.origin)),
-                };
-            match answer {
-                _ if !is_known => refuse(&member, Txn::in_doubt()),
-                Answer::Request(origin) => {
-                    member.caller.answer(&origin.reply_from(member.caller.proto(), replies), now);
+            if let Recipient::Task(single) = member.recipient {
+                drop(single.result.send(Ok(None)));
+            }
+        }
+    }
+
+    fn answer(&mut self, attempt: &Attempt, answers: Vec<Answer>, mut replies: NodeReplies) {
+        let (now, table) = (Timestamp::now(), self.router.routes().shared_table());
+        self.router.server().transactions.note_batch(answers.len());
+        let members = std::mem::take(&mut self.batch.members);
+        for (position, (member, answer)) in members.into_iter().zip(answers).enumerate() {
+            let steps = match &answer {
+                Answer::Request(step) => std::slice::from_ref(step),
+                Answer::Exec(steps) => steps,
+            };
+            if !attempt.is_confirmed(position) || !steps.iter().all(|it| replies.has(&it.origin)) {
+                self.fail(member, Txn::in_doubt());
+                continue;
+            }
+            self.router.scheduler.finish(&member, false);
+            match (member.recipient, answer) {
+                (Recipient::Client(caller), Answer::Request(step)) => {
+                    caller.answer(&step.origin.reply(step.proto, &replies), now);
                 }
-                Answer::Exec(steps) => {
-                    let transaction = Transaction::committed(steps, table.clone());
-                    member.caller.answer_exec(transaction, replies, now);
+                (Recipient::Client(caller), Answer::Exec(steps)) => {
+                    caller.answer_exec(Transaction::committed(steps, table.clone()), &replies, now);
+                }
+                (Recipient::Task(single), answer) => {
+                    let steps = match answer {
+                        Answer::Request(step) => vec![step],
+                        Answer::Exec(steps) => steps,
+                    };
+                    let committed = Committed { steps, replies: std::mem::take(&mut replies) };
+                    drop(single.result.send(Ok(Some(committed))));
                 }
             }
         }
     }
-}
-
-fn refuse(member: &Member, failure: Failure) {
-    let failure = match member.work {
-        Work::Request(..) => failure,
-        Work::Exec(_) => queue::failure(failure).into(),
-    };
-    member.caller.answer(&failure.encode(), Timestamp::now());
 }
 
 /// Returns whether a command needs replies of nodes before it can be sent to them.
@@ -234,8 +288,45 @@ fn needs_values(router: &Router, found: Found, args: Args<'_>) -> bool {
         || may_be_joint && matches!(router.only_node(found, args), Ok(None))
 }
 
+/// Waits for as long as a script may run before the requests that it holds up are refused.
+async fn becomes_busy(server: &Server) {
+    match server.config.number_of(Setting::BusyReplyThreshold) {
+        0 => std::future::pending().await,
+        ms => Box::pin(sleep(Duration::from_millis(ms))).await,
+    }
+}
+
+/// Adds the commands of the first members to an attempt, and of all unless those have cost too much.
+async fn submit_all(attempt: &mut Attempt, members: &[Member]) -> Result<Vec<Answer>, Halt> {
+    let mut wanted = Vec::new();
+    for member in members {
+        let copied =
+            member.requests().filter(|&(found, args)| needs_values(&attempt.router, found, args));
+        for (found, args) in copied {
+            wanted.extend(found.row.keys.positions(args).map(|at| (member.mode.db, args.at(at))));
+        }
+    }
+    attempt.copy(wanted).await?;
+    let (began, mut answers) = (Instant::now(), Vec::with_capacity(members.len()));
+    for member in members {
+        let is_enough = attempt.round_trips() > ROUND_TRIPS_MAX
+            || attempt.kept_bytes() > KEPT_BYTES_MAX
+            || began.elapsed() > RUN_MAX;
+        if is_enough && !answers.is_empty() {
+            break;
+        }
+        let needs_transaction = matches!(member.role, Role::Transaction | Role::Single);
+        attempt.begin_member(answers.len() as u16, member.mode.is_quiet, needs_transaction);
+        if member.role == Role::Single {
+            attempt.note_all_nodes();
+        }
+        answers.push(submit(attempt, member, members.len() > 1).await?);
+    }
+    Ok(answers)
+}
+
 async fn submit(attempt: &mut Attempt, member: &Member, has_company: bool) -> Result<Answer, Halt> {
-    let (db, proto) = (member.db, member.caller.proto());
+    let (db, proto) = (member.mode.db, member.mode.proto);
     let (found, args) = match &member.work {
         Work::Request(found, request) => (*found, request.args()),
         Work::Exec(queue) => {
@@ -253,12 +344,14 @@ async fn submit(attempt: &mut Attempt, member: &Member, has_company: bool) -> Re
             script::run(attempt, caller, (found, args), mode).await?
         }
         None => {
-            attempt.need_room();
+            if !matches!(member.condition(), Condition::PutsBack) {
+                attempt.need_room();
+            }
             command::submit(attempt, (found, args), mode, When::AtCommit).await?
         }
     };
     if let (Origin::Known(reply), true) = (&origin, has_company) {
         attempt.keep(reply.len())?;
     }
-    Ok(Answer::Request(origin))
+    Ok(Answer::Request(Step { found, proto, origin }))
 }

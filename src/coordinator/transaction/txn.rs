@@ -4,9 +4,9 @@
 //!
 //! | phase | calls | what the nodes hold afterwards |
 //! | --- | --- | --- |
-//! | open | `lock`, `send`, `send_part`, `ask` and `replies`, in any order | locks, and writes that nobody else sees |
+//! | open | `begin`; then `begin_member`, `lock`, `send`, `send_part`, `ask` and `replies`, in any order | locks, and writes that nobody else sees |
 //! | prepared | `prepare`, if a last check such as that of WATCH follows; `commit` calls it anyway | the same, and their promise to commit if there are writes |
-//! | committing | `commit` or `commit_for` | nothing: they have executed the writes |
+//! | committing | `commit` | nothing: they have executed the writes |
 //!
 //! The function may return at any time. An attempt that has not committed is then aborted, and has changed no key.
 //! Whatever else the function does must be safe to repeat. If it returns a [`Halt`], that halt decides what follows:
@@ -21,7 +21,9 @@
 //! | `Fail` with CLUSTERDOWN | the same as `Again` if a failover may help, and otherwise that error |
 //! | `Fail` with OOM | one more attempt if a script needed the memory, so that the script gets the error |
 //! | any other `Fail` | the client gets the error |
-//! | `Killed`, `Split` | for a batch, `batch.rs` decides; otherwise the client gets the error |
+//! | `Killed` | the client gets the error |
+//! | `Split` | the same as `Again` |
+//! | `Shrunk` | another attempt at once. `batch.rs` returns this in place of a halt that concerns only some members |
 //! | `InDoubt` | never another attempt, since this one may have committed. The client is told so |
 //!
 //! The first attempt takes locks as it needs them, and never waits for one. After a conflict, an attempt begins by
@@ -36,7 +38,6 @@ use crate::resp::{Error, ErrorCode};
 use crate::server::failure::Failure;
 use crate::server::sleep;
 use crate::state::colocation;
-use crate::state::transactions::ledger::Slots;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -49,22 +50,22 @@ pub(crate) struct Txn {
     router: Rc<Router>,
     /// The client's own links, if it is tracked.
     own: Option<Rc<Router>>,
-    is_quiet: bool,
-    room: Room,
     findings: Findings,
     /// How long it has waited for tables.
     waited: Duration,
-    /// When the current attempt began, and what the last one needed.
-    began: Option<Instant>,
-    last_room: Room,
 }
 
 impl Txn {
-    /// `room` is what its commands need, apart from scripts.
-    pub(crate) fn new(router: &Rc<Router>, is_quiet: bool, room: Room) -> Self {
-        let (own, findings) = (router.tracker().map(|_| router.clone()), Findings::default());
-        let (router, waited) = (router.shared(), Duration::ZERO);
-        Txn { router, own, is_quiet, room, findings, waited, began: None, last_room: room }
+    /// The first attempt waits for its locks at the `contested` node, as after a conflict there.
+    pub(crate) fn new(router: &Rc<Router>, contested: Option<NodeId>) -> Self {
+        let (own, mut findings) = (router.tracker().map(|_| router.clone()), Findings::default());
+        findings.contested = contested;
+        Txn { router: router.shared(), own, findings, waited: Duration::ZERO }
+    }
+
+    /// Makes it fail as soon as it would have to wait for a table.
+    pub(super) fn wait_no_longer(&mut self) {
+        self.waited = self.router.wait_max();
     }
 
     /// Lets `run` make attempts until one succeeds, or fails for good.
@@ -73,53 +74,24 @@ impl Txn {
         mut run: impl AsyncFnMut(&mut Attempt) -> Result<T, Halt>,
     ) -> Result<T, Failure> {
         loop {
-            let mut attempt = self.attempt();
-            let attempted = async {
-                attempt.begin().await?;
-                run(&mut attempt).await
-            };
-            let halt = match attempted.await {
+            let began = self.router.has_pairs().then(Instant::now);
+            let findings = std::mem::take(&mut self.findings);
+            let mut attempt = Attempt::new(self.router.clone(), self.own.clone(), findings);
+            let halt = match run(&mut attempt).await {
                 Ok(result) => return Ok(result),
                 Err(halt) => halt,
             };
-            self.abort(attempt, &halt);
-            self.recover(halt).await?;
-        }
-    }
-
-    /// Makes the first attempt wait for its locks at a node, without a conflict before.
-    pub(crate) fn expect_conflict_at(&mut self, node: Option<NodeId>) {
-        self.findings.contested = node;
-    }
-
-    /// Adds to the slots for which the next attempt may wait.
-    pub(crate) fn expect_slots(&mut self, slots: Slots) {
-        self.findings.slots.add(&slots);
-    }
-
-    pub(super) fn forget_slots(&mut self) {
-        self.findings.slots = Slots::NONE;
-    }
-
-    /// Makes it fail as soon as it would have to wait for a table.
-    pub(super) fn wait_no_longer(&mut self) {
-        self.waited = self.router.wait_max();
-    }
-
-    /// Returns the next attempt, which must [begin](Attempt::begin) first.
-    pub(super) fn attempt(&mut self) -> Attempt {
-        self.began = self.router.has_pairs().then(Instant::now);
-        let findings = std::mem::take(&mut self.findings);
-        Attempt::new(self.router.clone(), self.own.clone(), self.is_quiet, self.room, findings)
-    }
-
-    /// Ends an attempt that has met a halt.
-    pub(super) fn abort(&mut self, attempt: Attempt, halt: &Halt) {
-        self.last_room = attempt.room();
-        self.findings = attempt.abort(halt);
-        // An attempt to connect may take much longer than the pause after it.
-        if let (Some(began), Halt::Fail(_)) = (self.began, halt) {
-            self.waited += began.elapsed();
+            let room = attempt.room();
+            self.findings = attempt.abort(&halt);
+            // An attempt to connect may take much longer than the pause after it.
+            if let (Some(began), Halt::Fail(_) | Halt::Shrunk { has_failed: true }) = (began, &halt)
+            {
+                self.waited += began.elapsed();
+            }
+            if let Err(failure) = self.recover(halt, room).await {
+                self.router.server().transactions.failed.fetch_add(1, Relaxed);
+                return Err(failure);
+            }
         }
     }
 
@@ -130,13 +102,7 @@ impl Txn {
     }
 
     /// Prepares for another attempt, if one can help.
-    pub(super) async fn recover(&mut self, halt: Halt) -> Result<(), Failure> {
-        let recovered = self.try_to_recover(halt, self.last_room).await;
-        recovered
-            .inspect_err(|_| _ = self.router.server().transactions.failed.fetch_add(1, Relaxed))
-    }
-
-    async fn try_to_recover(&mut self, halt: Halt, room: Room) -> Result<(), Failure> {
+    async fn recover(&mut self, halt: Halt, room: Room) -> Result<(), Failure> {
         match halt {
             Halt::Fail(error)
                 if error == Error::OOM && room == Room::ForScript && !self.findings.is_full =>
@@ -147,6 +113,7 @@ impl Txn {
             Halt::Conflict => _ = self.router.server().transactions.conflicts.fetch_add(1, Relaxed),
             Halt::Killed { error, .. } => return Err(error.into()),
             Halt::InDoubt => return Err(Txn::in_doubt()),
+            Halt::Shrunk { .. } => {}
             Halt::Overrun => self.findings.has_overrun = true,
             Halt::NeedsThread => self.findings.needs_threads = true,
             Halt::Again | Halt::Split { .. } => self.await_table().await?,

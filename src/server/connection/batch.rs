@@ -1,7 +1,7 @@
 //! Batches of requests that a connection decodes and executes together.
 
+use super::Connection;
 use super::worker::Worker;
-use super::{Connection, Gate};
 use crate::command::{Burst, Found, flag};
 use crate::config::{REQUEST_BYTES_MAX, Setting};
 use crate::resp::{Decoded, Limits, ProtocolError, Reply};
@@ -171,7 +171,7 @@ impl<S: Service> Connection<S> {
         let (server, session) = (&self.worker.server, &self.session);
         let mut replies = self.replies.borrow_mut();
         replies.end_batch();
-        replies.starved = self.gate == Gate::UntilRoom;
+        replies.starved = self.wait.is_for_room();
         drop(replies);
         // Only empty or invalid requests leave the time unset.
         let now = if now == 0 { server.wall.ms(Timestamp::now()) } else { now };

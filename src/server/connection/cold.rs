@@ -41,10 +41,10 @@ impl<S: Service> Connection<S> {
     /// read, once no request is left for them. No shard may be locked.
     #[cold]
     pub(super) fn wait_for_disk(&mut self) {
-        let Some(mut disk) = self.session.disk.take() else { return };
+        let Some(mut disk) = self.session.at_node.disk.take() else { return };
         let client = self.session.client.clone();
-        match disk.new.take() {
-            Some((store, DiskNeed::Values(due))) => {
+        match self.wait.take_disk_need() {
+            Some(DiskNeed::Values(store, due)) => {
                 let mut reads = Vec::new();
                 self.read_ahead(&store, (self.session.db(), &self.input), &mut reads);
                 // The earlier reads may be for later requests, if the process has several nodes.
@@ -54,7 +54,7 @@ impl<S: Service> Connection<S> {
                 disk.end_request();
                 wake_after(Some((store, due)), reads, client);
             }
-            Some((store, DiskNeed::Room(bytes))) => {
+            Some(DiskNeed::Room(store, bytes)) => {
                 disk.limit_held();
                 let has_had_room =
                     disk.has_had_room.insert(Arc::new(AtomicBool::new(false))).clone();
@@ -64,10 +64,10 @@ impl<S: Service> Connection<S> {
                     client.wake();
                 });
             }
-            None if self.gate == super::Gate::Open => return,
+            None if self.wait.is_nothing() => return,
             None => disk.limit_held(),
         }
-        self.session.disk = Some(disk);
+        self.session.at_node.disk = Some(disk);
     }
 
     /// Adds the reads for encoded requests, of which the first runs in `db`. Keys of other stores are not found, and a wrong guess only costs time.

@@ -3,15 +3,15 @@
 use super::batch::{BatchEnd, Progress, Request};
 use super::parking::Turn;
 use super::pause::TURN_REQUESTS;
-use super::{Connection, Gate, Worker};
-use crate::command::{flag, lookup, renames};
+use super::{Connection, Worker};
+use crate::command::{Found, flag, lookup, renames};
 use crate::resp::renames::Renames;
-use crate::resp::{Error, Output, Reply};
+use crate::resp::{Args, Error, Output, Reply};
 use crate::server::colocation::Waits;
 use crate::server::dispatch::{
-    BATCH_MAX, Call, Outcome, Service, dispatch, dispatch_in_doubt, log_in_if_open, refuse_unknown,
+    BATCH_MAX, Call, Outcome, Service, dispatch, dispatch_carefully, log_in_if_open, refuse_unknown,
 };
-use crate::server::{Server, metadata};
+use crate::server::{Server, Wait, metadata};
 use crate::spec::Route;
 use crate::state::Exposure;
 use crate::state::ReplyMode;
@@ -20,6 +20,29 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// After a batch has taken this long, a coordinator may have given up the rest of it.
 const LONG_BATCH_NS: u64 = 10_000_000;
+
+/// What concerns all requests of a batch, and is too costly to find out for each.
+struct Conditions {
+    /// When the batch began.
+    began: Timestamp,
+    /// There are monitors, or the client tracks keys.
+    is_seen: bool,
+    /// CLIENT PAUSE may be in force.
+    may_be_paused: bool,
+    /// The requests need [`dispatch_carefully`].
+    needs_care: bool,
+    /// Each request gets its own reading of the clock.
+    is_exact: bool,
+}
+
+/// What a connection does with a request.
+enum Admission {
+    Execute,
+    /// The request has been parked.
+    Skip,
+    /// This request and those behind it stay in the input.
+    Stop,
+}
 
 impl<S: Service> Connection<S> {
     /// Decodes complete requests from `start` on, as many as may be executed together.
@@ -101,7 +124,7 @@ impl<S: Service> Connection<S> {
         if Self::FORWARDS {
             let is_read =
                 |request: &Request| request.found.is_some_and(|it| it.row.is_plain_read());
-            self.session.in_flight.only_reads = batch.iter().all(is_read);
+            self.session.routing.only_reads = batch.iter().all(is_read);
         }
         let was_protected =
             !Self::FORWARDS && worker.server.node().is_some_and(|it| it.replication.is_protected());
@@ -134,177 +157,235 @@ impl<S: Service> Connection<S> {
         waits: Option<&Waits>,
     ) -> bool {
         let server = &*worker.server;
-        let began = progress.end;
-        let is_seen = !server.monitors.is_empty() || self.session.client.is_tracking();
-        let mut is_held = server.pause.is_known();
-        let is_in_doubt = metadata::is_in_doubt(server, &self.session) || waits.is_some();
-        let mut is_exact = server.wants_exact_times();
+        let mut conditions = Conditions {
+            began: progress.end,
+            is_seen: !server.monitors.is_empty() || self.session.client.is_tracking(),
+            may_be_paused: server.pause.is_known(),
+            needs_care: metadata::is_in_doubt(server, &self.session)
+                || waits.is_some()
+                || !self.wait.is_nothing(),
+            is_exact: server.wants_exact_times(),
+        };
         let mut requests = batch.iter().enumerate();
         while let Some((number, request)) = requests.next() {
-            if self.session.closing {
-                return false;
-            }
-            if !self.has_room() {
-                self.gate = Gate::UntilRoom;
-                return false;
-            }
-            if progress.end.ns_since(began) > LONG_BATCH_NS && !self.session.may_continue() {
-                self.session.close_unread();
-                return false;
-            }
-            if is_held && self.is_postponed(request, progress.now) {
-                self.session.client.note_postponed(true);
-                self.gate = Gate::UntilAnswered;
-                return false;
-            }
             let end = request.at + request.decoded.length;
-            if !Self::FORWARDS && self.parking.is_some() {
-                match self.take_turn(request) {
-                    Turn::Executes => {}
-                    Turn::IsParked => {
-                        self.skip_parked(worker, batch, progress, end);
-                        continue;
-                    }
-                    Turn::Waits => {
-                        self.gate = Gate::UntilAnswered;
-                        return false;
-                    }
-                }
+            match self.admit(worker, (batch, request), progress, &conditions) {
+                Admission::Execute => {}
+                Admission::Skip => continue,
+                Admission::Stop => return false,
             }
             let args = self.decoder.args(&self.input[request.at..], &request.decoded);
             if args.is_empty() {
-                self.session.take_client_tag(&self.input[request.at..end]);
-                if self.session.reply_mode == ReplyMode::SkipNext {
-                    // In Redis an empty request counts as the one whose reply is skipped.
-                    self.session.reply_mode = ReplyMode::On;
-                }
+                self.skip_empty(request);
                 progress.consumed = end;
                 continue;
             }
             let args = args.within(self.input.lent());
-            let mut call = Call {
+            let call = &mut Call {
                 server,
                 session: &mut self.session,
                 replies: &self.replies,
                 now: progress.now,
                 started: progress.end,
                 stats: &self.stats,
-                pending: &mut self.pending,
+                wait: &mut self.wait,
             };
+            let (service, key) = (&worker.service, request.route_key);
             let outcome = match request.found {
-                Some(found) if is_in_doubt => dispatch_in_doubt(
-                    &worker.service,
-                    held,
-                    &mut call,
-                    (found, args, request.route_key),
-                    waits,
-                ),
-                Some(found) => {
-                    dispatch(&worker.service, held, &mut call, &args, found, request.route_key)
+                Some(found) if conditions.needs_care => {
+                    dispatch_carefully(service, held, call, (found, args, key), waits)
                 }
-                None => refuse_unknown(&mut call, args),
+                Some(found) => dispatch(service, held, call, &args, found, key),
+                None => refuse_unknown(call, args),
             };
-            let mut is_paused = false;
-            match (outcome, request.found) {
-                (Outcome::Wait, _) => {
-                    if self.session.disk.as_ref().is_none_or(|disk| disk.new.is_none()) {
-                        Self::count_wait(server);
-                    } else if !Self::FORWARDS && !progress.is_resumed && self.park_for_disk(request)
-                    {
-                        self.skip_parked(worker, batch, progress, end);
-                        continue;
-                    }
-                    self.gate = Gate::UntilAnswered;
-                    return false;
+            if outcome == Outcome::Wait {
+                match self.begin_wait(worker, (batch, request), progress) {
+                    Admission::Skip => continue,
+                    _ => return false,
                 }
-                (Outcome::Done { failed }, Some(found)) => {
-                    // After a failed login, execute nothing more until the reply may be sent.
-                    is_paused = failed && self.session.is_paused();
-                    (progress.untimed, progress.latest) = (progress.untimed + 1, number);
-                    let is_sampled = worker.stats.is_sample_due();
-                    let alike =
-                        batch.get(number + 1).is_some_and(|next| request.shares_timing(next));
-                    if !alike || failed || is_sampled || is_exact {
-                        let ns = self.read_clock(worker, batch, progress, failed);
-                        is_exact = server.wants_exact_times();
-                        is_held = server.pause.is_known();
-                        if is_sampled {
-                            server.note_prefix(&worker.stats, ns, found.id, args);
-                        }
-                    } else if S::HAS_BURSTS
-                        && let Some(burst) = found.row.run.burst
-                        && !(is_seen || is_held || is_in_doubt)
-                        && let count @ 1.. = self.execute_burst(worker, burst, batch, progress)
-                    {
-                        requests.nth(count - 1);
-                        continue;
-                    }
-                }
-                // A coordinator has done its own share of a command like INFO, and nodes do not log theirs.
-                (Outcome::Pending | Outcome::UnderWay, Some(found))
-                    if (is_exact || matches!(found.row.route, Route::LocalAndNodes(_)))
-                        && progress.untimed == 0
-                        // A search is logged when it ends.
-                        && !found.row.has(flag::SEARCH)
-                        && server.store.is_none() =>
-                {
-                    let began = std::mem::replace(&mut progress.end, Timestamp::now());
-                    let ns = progress.end.ns_since(began);
-                    server.note_slow(ns, found.id, args, &self.session.client);
-                }
-                _ if progress.untimed > 0 => {
-                    self.read_clock(worker, batch, progress, false);
-                }
-                _ => {}
             }
+            let in_burst =
+                self.time(worker, (batch, number, args), outcome, progress, &mut conditions);
+            if in_burst > 0 {
+                requests.nth(in_burst - 1);
+                continue;
+            }
+            let found = request.found.filter(|_| outcome != Outcome::Refused);
             if let Some(caching) = &mut self.session.caching
                 && self.session.queue.is_none()
             {
                 caching.end_command(request.found.map(|found| &found.row.spec));
             }
-            let found = request.found.filter(|_| outcome != Outcome::Refused);
-            if is_seen || self.session.listens {
-                // A script that has run has shown itself, ahead of its calls.
-                let is_done = matches!(outcome, Outcome::Done { .. });
-                if let Some(found) = found.filter(|it| !is_done || it.row.run.runs.is_none()) {
-                    server.show(&self.session, &found.row.spec, args);
-                }
-                if outcome != Outcome::UnderWay {
-                    // Right after the reply, a monitor sees its own command, a subscriber its own message, and a client
-                    // the invalidations by its own write.
-                    self.take_pushed();
-                }
+            if conditions.is_seen || self.session.listens {
+                self.show(request, outcome);
             }
             if !Self::FORWARDS {
                 self.session.client.count_answered(1);
             }
             progress.last = found.map(|found| found.id).or(progress.last);
             progress.consumed = end;
-            if outcome == Outcome::UnderWay {
-                if end < self.input.len() {
-                    Self::count_wait(server);
+            match outcome {
+                Outcome::UnderWay => {
+                    if end < self.input.len() {
+                        Self::count_wait(server);
+                    }
+                    self.wait.await_turn();
+                    return false;
                 }
-                self.gate = Gate::UntilAnswered;
-                return false;
-            }
-            if is_paused {
-                return false;
+                // After a failed login, execute nothing more until the reply may be sent.
+                Outcome::Done { failed: true } if self.session.is_paused() => return false,
+                _ => {}
             }
         }
         true
     }
 
-    /// Goes on behind a request that is parked, and ends at `end`.
+    /// Decides whether a request may be dispatched now. If not, notes what it waits for.
+    #[inline(always)]
+    fn admit(
+        &mut self,
+        worker: &Worker<S>,
+        (batch, request): (&[Request], &Request),
+        progress: &mut Progress,
+        conditions: &Conditions,
+    ) -> Admission {
+        if self.session.closing {
+            return Admission::Stop;
+        }
+        // A request that has waited for something else would lose its state by waiting for room.
+        if !self.has_room() && self.wait.is_nothing() {
+            self.wait = Wait::Room;
+            return Admission::Stop;
+        }
+        if progress.end.ns_since(conditions.began) > LONG_BATCH_NS && !self.session.may_continue() {
+            self.session.close_unread();
+            return Admission::Stop;
+        }
+        if conditions.may_be_paused && self.is_postponed(request, progress.now) {
+            self.session.client.note_postponed(true);
+            self.wait.await_turn();
+            return Admission::Stop;
+        }
+        if Self::FORWARDS || self.parking.is_none() {
+            return Admission::Execute;
+        }
+        match self.take_turn(request) {
+            Turn::Executes => Admission::Execute,
+            Turn::IsParked => self.skip_parked(worker, (batch, request), progress),
+            Turn::Waits => {
+                self.wait.await_turn();
+                Admission::Stop
+            }
+        }
+    }
+
+    /// Handles an empty request, which may be the tag by which a coordinator names its client.
+    #[inline(always)]
+    fn skip_empty(&mut self, request: &Request) {
+        self.session.take_client_tag(&self.input[request.at..request.at + request.decoded.length]);
+        if self.session.reply_mode == ReplyMode::SkipNext {
+            // In Redis an empty request counts as the one whose reply is skipped.
+            self.session.reply_mode = ReplyMode::On;
+        }
+    }
+
+    /// Handles a request that has to wait. A link goes on behind a request that it can park.
+    #[inline(never)]
+    fn begin_wait(
+        &mut self,
+        worker: &Worker<S>,
+        (batch, request): (&[Request], &Request),
+        progress: &mut Progress,
+    ) -> Admission {
+        if !matches!(self.wait, Wait::Disk(_)) {
+            Self::count_wait(&worker.server);
+        } else if !Self::FORWARDS && !progress.is_resumed && self.park_for_disk(request) {
+            return self.skip_parked(worker, (batch, request), progress);
+        }
+        self.wait.await_turn();
+        Admission::Stop
+    }
+
+    /// Times the request with a number in its batch, or leaves that to the next one. Returns how many further requests have
+    /// been executed with it, in a burst.
+    #[inline(always)]
+    fn time(
+        &self,
+        worker: &Worker<S>,
+        (batch, number, args): (&[Request], usize, Args<'_>),
+        outcome: Outcome,
+        progress: &mut Progress,
+        conditions: &mut Conditions,
+    ) -> usize {
+        let (server, request) = (&*worker.server, &batch[number]);
+        match (outcome, request.found) {
+            (Outcome::Done { failed }, Some(found)) => {
+                (progress.untimed, progress.latest) = (progress.untimed + 1, number);
+                let is_sampled = worker.stats.is_sample_due();
+                let alike = batch.get(number + 1).is_some_and(|next| request.shares_timing(next));
+                if !alike || failed || is_sampled || conditions.is_exact {
+                    let ns = self.read_clock(worker, batch, progress, failed);
+                    conditions.is_exact = server.wants_exact_times();
+                    conditions.may_be_paused = server.pause.is_known();
+                    if is_sampled {
+                        server.note_prefix(&worker.stats, ns, found.id, args);
+                    }
+                } else if S::HAS_BURSTS
+                    && let Some(burst) = found.row.run.burst
+                    && !(conditions.is_seen || conditions.may_be_paused || conditions.needs_care)
+                {
+                    return self.execute_burst(worker, burst, batch, progress);
+                }
+            }
+            // A coordinator has done its own share of a command like INFO, and nodes do not log theirs.
+            (Outcome::Pending | Outcome::UnderWay, Some(found))
+                if (conditions.is_exact || matches!(found.row.route, Route::LocalAndNodes(_)))
+                    && progress.untimed == 0
+                    // A search is logged when it ends.
+                    && !found.row.has(flag::SEARCH)
+                    && server.store.is_none() =>
+            {
+                let began = std::mem::replace(&mut progress.end, Timestamp::now());
+                let ns = progress.end.ns_since(began);
+                server.note_slow(ns, found.id, args, &self.session.client);
+            }
+            _ if progress.untimed > 0 => _ = self.read_clock(worker, batch, progress, false),
+            _ => {}
+        }
+        0
+    }
+
+    /// Shows a request to monitors, and takes what it has pushed to its own client.
+    #[inline(never)]
+    fn show(&mut self, request: &Request, outcome: Outcome) {
+        let is_shown = |found: &Found| match outcome {
+            Outcome::Refused => false,
+            // A script that has run has shown itself, ahead of its calls.
+            Outcome::Done { .. } => found.row.run.runs.is_none(),
+            _ => true,
+        };
+        if let Some(found) = request.found.filter(is_shown) {
+            let args = self.decoder.args(&self.input[request.at..], &request.decoded);
+            self.worker.server.show(&self.session, &found.row.spec, args);
+        }
+        if outcome != Outcome::UnderWay {
+            // Right after the reply, a monitor sees its own command, a subscriber its own message, and a client the
+            // invalidations by its own write.
+            self.take_pushed();
+        }
+    }
+
+    /// Goes on behind a request that is parked.
     #[cold]
     fn skip_parked(
         &self,
         worker: &Worker<S>,
-        batch: &[Request],
+        (batch, request): (&[Request], &Request),
         progress: &mut Progress,
-        end: usize,
-    ) {
+    ) -> Admission {
         self.read_clock(worker, batch, progress, false);
-        progress.consumed = end;
+        progress.consumed = request.at + request.decoded.length;
+        Admission::Skip
     }
 
     /// Counts that a request cannot be executed until earlier ones are answered.
@@ -315,20 +396,32 @@ impl<S: Service> Connection<S> {
         }
     }
 
+    /// Returns whether the next request, which has waited, may be tried again. It keeps the state that it needs for that.
+    #[inline(never)]
+    fn may_try_again(&mut self) -> bool {
+        if self.wait.is_for_replies() {
+            let mut replies = self.replies.borrow_mut();
+            if Self::FORWARDS && std::mem::take(&mut replies.is_handed_back) {
+                self.session.exposure = Exposure::default();
+            }
+            if replies.waiting() > 0 {
+                return false;
+            }
+            replies.watches_input = false;
+            self.session.client.note_postponed(false);
+        }
+        if matches!(self.wait, Wait::Room | Wait::Turn) {
+            self.wait = Wait::Nothing;
+        }
+        true
+    }
+
     /// Executes the complete requests in the buffer while there is room for their replies. Returns whether any was
     /// executed.
     pub(super) fn execute(&mut self) -> bool {
         // This must happen even without input, because requests that were read ahead are only taken afterwards.
-        if self.gate == Gate::UntilAnswered {
-            if Self::FORWARDS && std::mem::take(&mut self.replies.borrow_mut().is_handed_back) {
-                self.session.exposure = Exposure::default();
-            }
-            if self.replies.borrow().waiting() > 0 {
-                return false;
-            }
-            self.gate = Gate::Open;
-            self.replies.borrow_mut().watches_input = false;
-            self.session.client.note_postponed(false);
+        if !self.wait.is_nothing() && !self.may_try_again() {
+            return false;
         }
         // A reply must not overtake messages that were pushed before its request was read.
         self.take_pushed();
@@ -341,10 +434,10 @@ impl<S: Service> Connection<S> {
         if self.input.is_empty() || self.session.closing {
             return false;
         }
-        let has_room = self.has_room();
-        self.gate = if has_room { Gate::Open } else { Gate::UntilRoom };
-        self.replies.borrow_mut().starved = !has_room;
-        if !has_room {
+        let is_starved = !self.has_room() && !self.wait.is_for_replies();
+        self.replies.borrow_mut().starved = is_starved;
+        if is_starved {
+            self.wait = Wait::Room;
             return false;
         }
         let worker = self.worker.clone();
@@ -397,7 +490,7 @@ impl<S: Service> Connection<S> {
         batch.clear();
         *worker.batch.borrow_mut() = batch;
         self.input.consume(progress.consumed);
-        if self.session.disk.is_some() {
+        if self.session.at_node.disk.is_some() {
             self.wait_for_disk();
         }
         if !Self::FORWARDS && self.parking.is_some() {

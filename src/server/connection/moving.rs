@@ -5,17 +5,13 @@
 //! the input that is not executed yet. Monitors, paused connections and closing ones stay where they are.
 
 use super::Connection;
-use super::Gate;
 use super::worker::Worker;
 use crate::config::Setting;
 use crate::server::dispatch::Service;
-use crate::server::export::Job;
 use crate::server::handle::{Arrival, Moving};
-use crate::server::saving;
-use crate::server::standby::Inflow;
+use crate::server::{Wait, saving};
 use crate::state::ReplyMode;
 use crate::state::TOO_MANY_CLIENTS;
-use std::any::Any;
 use std::io::IoSlice;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -102,7 +98,7 @@ impl<S: Service> Connection<S> {
             && self.paused.is_none()
             && self.parking.is_none()
             && self.stall.is_none()
-            && self.pending.is_none()
+            && !self.wait.has_begun()
             && self.input.ahead() == 0
     }
 }
@@ -124,14 +120,14 @@ impl<S: Service> Serving<S> {
 
     /// Hands the connection over to the thread of an export, or of a primary's stream.
     #[cold]
-    fn leave_for(&mut self, job: Box<dyn Any>) {
-        let Some(Connection { worker, stream, session, .. }) = self.connection.take() else {
+    fn leave_for_thread(&mut self) {
+        let Some(Connection { worker, stream, session, wait, .. }) = self.connection.take() else {
             return;
         };
         session.client.forget_descriptor();
-        if let Some(inflow) = job.downcast_ref::<Inflow>() {
+        if let Wait::Stream(inflow) = wait {
             inflow.start(worker.server.clone(), stream, session);
-        } else if let Ok(job) = job.downcast::<Job>() {
+        } else if let Wait::Export(job) = wait {
             job.start(worker.server.clone(), stream, session);
         }
     }
@@ -198,8 +194,8 @@ impl<S: Service> Future for Serving<S> {
         let Poll::Ready(ended) = connection.turn(cx) else {
             if Connection::<S>::FORWARDS {
                 // The attendant's replies must not overtake those that nodes owe.
-                let Connection { session, replies, gate, .. } = &*connection;
-                let is_waiting = replies.borrow().waiting() > 0 || *gate != Gate::Open;
+                let Connection { session, replies, wait, .. } = &*connection;
+                let is_waiting = replies.borrow().waiting() > 0 || !wait.is_nothing();
                 session
                     .client
                     .connection_state
@@ -219,11 +215,10 @@ impl<S: Service> Future for Serving<S> {
             this.await_exit();
         } else if let Some(next) = connection.moves_to {
             this.depart(next.into());
-        } else if let Some(pending) = connection.pending.take()
-            && (pending.is::<Job>() || pending.is::<Inflow>())
+        } else if matches!(connection.wait, Wait::Export(_) | Wait::Stream(_))
             && !connection.session.client.is_killed()
         {
-            this.leave_for(pending);
+            this.leave_for_thread();
         }
         Poll::Ready(())
     }

@@ -7,11 +7,12 @@
 //! Requests keep their order within each hash slot, and so do the writes of each client: such a request is parked behind the
 //! earlier one. A request that may concern other keys, such as a flush or the announcement of a table, waits until none is parked.
 
+use super::Connection;
 use super::batch::{Progress, Request};
 use super::cold::{AHEAD_BYTES_MAX, wake_after};
-use super::{Connection, Gate};
 use crate::command::{Action, Found, Group, Route, Runner, flag, lookup, queued, script_named};
 use crate::resp::Args;
+use crate::server::Wait;
 use crate::server::dispatch::Service;
 use crate::server::input::Input;
 use crate::slot::slot_of;
@@ -220,7 +221,7 @@ impl<S: Service> Connection<S> {
     /// Gives the session the state that its last script has left, if that was parked.
     fn end_chain(&mut self) {
         if let Some(chain) = self.parking.as_mut().and_then(|it| it.last_chain.take()) {
-            self.session.trial = chain.get();
+            self.session.execution.trial = chain.get();
         }
     }
 
@@ -231,14 +232,16 @@ impl<S: Service> Connection<S> {
         let may_park = session.is_internal()
             && session.gate().is_some_and(|gate| gate.takes_late_replies())
             && self.worker.server.atomicity() != Atomicity::Strict;
-        let need = session.disk.as_ref().and_then(|it| it.new.as_ref()).filter(|_| may_park);
-        let (Some((store, DiskNeed::Values(due))), Some(found)) = (need, request.found) else {
+        let (true, Wait::Disk(need), Some(found)) = (may_park, &self.wait, request.found) else {
             return false;
         };
+        let DiskNeed::Values(store, due) = &**need else { return false };
         let args = self.decoder.args(&self.input[request.at..], &request.decoded);
         let Order::BySlots(slots) = self.order_of(found, args) else { return false };
         let is_parked = self.park(request, slots, Some((store.clone(), due.clone())));
-        self.session.disk.take_if(|_| is_parked);
+        if is_parked {
+            (self.wait, self.session.at_node.disk) = (Wait::Nothing, None);
+        }
         is_parked
     }
 
@@ -267,7 +270,7 @@ impl<S: Service> Connection<S> {
                 .and_then(|it| it.row.run.runs)
                 .map(|runs| script_named(&self.worker.server, runs, script));
             let last = parking.last_chain.take().filter(|_| is_next_script(found, args));
-            chain = Some(last.unwrap_or_else(|| Rc::new(Cell::new(session.trial))));
+            chain = Some(last.unwrap_or_else(|| Rc::new(Cell::new(session.execution.trial))));
             parking.last_chain.clone_from(&chain);
         }
         let queue = session.queue.take_if(|_| found.row.route == Route::Transaction);
@@ -327,7 +330,7 @@ impl<S: Service> Connection<S> {
             }
         }
         self.session.client.connection_state.reserve(false);
-        self.gate = if self.has_room() { Gate::Open } else { Gate::UntilRoom };
+        self.wait = if self.has_room() { Wait::Nothing } else { Wait::Room };
         let is_empty = parking.requests.is_empty();
         self.parking = Some(parking);
         if is_empty {
@@ -341,11 +344,11 @@ impl<S: Service> Connection<S> {
     fn resume(&mut self, parked: &mut Parked, position: usize) -> bool {
         let input =
             std::mem::replace(&mut self.input, Input::with(std::mem::take(&mut parked.encoded)));
-        let (decoder, gate) = (std::mem::take(&mut self.decoder), self.gate);
+        let decoder = std::mem::take(&mut self.decoder);
         let (last_command, disk) =
-            (std::mem::take(&mut self.last_command), self.session.disk.take());
+            (std::mem::take(&mut self.last_command), self.session.at_node.disk.take());
         // The requests around it wait for room in memory, which is enough.
-        let own = self.session.disk.get_or_insert_default();
+        let own = self.session.at_node.disk.get_or_insert_default();
         own.has_had_room = Some(Arc::new(true.into()));
         own.reading = parked.due.as_ref().map(|(_, due)| due.clone());
         self.swap_state(parked);
@@ -366,16 +369,15 @@ impl<S: Service> Connection<S> {
             self.replies.borrow_mut().writer().truncate(before);
         }
         // Compaction may have moved a value, or a request that was parked behind another one has a cold value of its own.
-        if let Some((store, DiskNeed::Values(due))) =
-            self.session.disk.take().and_then(|disk| disk.new)
+        if let Some(DiskNeed::Values(store, due)) = std::mem::take(&mut self.wait).take_disk_need()
         {
             parked.due = Some((store, due));
             wake_after(parked.due.clone(), Vec::new(), self.session.client.clone());
         }
         self.swap_state(parked);
         parked.encoded = std::mem::replace(&mut self.input, input).into_rest();
-        (self.decoder, self.gate, self.last_command, self.session.disk) =
-            (decoder, gate, last_command, disk);
+        (self.decoder, self.last_command, self.session.at_node.disk) =
+            (decoder, last_command, disk);
         is_done
     }
 
@@ -390,7 +392,7 @@ impl<S: Service> Connection<S> {
         std::mem::swap(&mut session.queue, &mut parked.queue);
         parked.client = session.client.acts_for.swap(parked.client, Relaxed);
         if let Some(chain) = &parked.chain {
-            session.trial = chain.replace(session.trial);
+            session.execution.trial = chain.replace(session.execution.trial);
         }
         if let Some(recorder) = session.client.recorder.get() {
             parked.number = recorder.replace_number(parked.number);

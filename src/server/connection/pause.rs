@@ -56,7 +56,7 @@ impl Pause {
         if let Some(Throttled(count)) = &throttled {
             count.set(count.get() + 1);
         }
-        let published = session.publications.take().map(|publications| {
+        let published = session.at_node.publications.take().map(|publications| {
             // A coordinator's link has requests of other clients, which must not wait as long as another node is busy.
             let most = Duration::from_millis(server.config.number_of(Setting::BackendTimeoutMs));
             let settled = timeout(most, publications.settled());

@@ -8,7 +8,7 @@
 //! A blocked client may wait for a very long time, and disconnect. To notice that, its input is read ahead as well.
 //! When the input ends, its further requests are dropped.
 
-use super::{Connection, Gate};
+use super::Connection;
 use crate::server::dispatch::Service;
 use crate::server::input::{Input, give_back, take};
 use crate::server::timers::sleep;
@@ -79,7 +79,7 @@ impl<S: Service> Connection<S> {
     /// Returns whether the client waits for a key, or for the end of CLIENT PAUSE.
     #[inline]
     pub(super) fn is_blocked(&self) -> bool {
-        self.gate == Gate::UntilAnswered && self.session.client.is_blocked()
+        self.wait.is_for_replies() && self.session.client.is_blocked()
     }
 
     /// Tells a request under way that the input has ended, and ends the wait of a blocked client, so that nothing more is
@@ -103,16 +103,14 @@ impl<S: Service> Connection<S> {
             self.input.drop_ahead();
             return (self.discards && !self.input_ended).then_some(Source::Discard);
         }
-        if self.is_blocked()
-            || self.gate == Gate::UntilAnswered && self.replies.borrow().watches_input
-        {
+        if self.is_blocked() || self.wait.is_for_replies() && self.replies.borrow().watches_input {
             // This is the only way to notice that the client has disconnected.
             let has_room = self.input.ahead() < WAITING_AHEAD_BYTES_MAX;
             return (has_room && !self.input_ended).then_some(Source::Ahead);
         }
         // If the last requests had room, so will those of one more read.
-        let flows = flushed && self.gate == Gate::Open && self.stall.is_none();
-        if flows || (self.gate != Gate::UntilAnswered && self.has_room()) {
+        let flows = flushed && self.wait.is_nothing() && self.stall.is_none();
+        if flows || (!self.wait.is_for_replies() && self.has_room()) {
             self.stall = None;
             if self.input.ahead() > 0 {
                 return Some(Source::Backlog);
@@ -258,7 +256,7 @@ impl<S: Service> Connection<S> {
     /// On a node, leaves the beginning of a short request with the client until more of it arrives. If a script blocks
     /// this worker, another thread can then reply to the request (`server/attendant.rs`).
     fn stash_partial(&mut self) {
-        let waits = self.gate != Gate::Open || self.session.closing || self.paused.is_some();
+        let waits = !self.wait.is_nothing() || self.session.closing || self.paused.is_some();
         if waits || self.worker.server.store.is_none() || !self.replies.borrow().are_sent() {
             return;
         }
@@ -280,7 +278,8 @@ impl<S: Service> Connection<S> {
 
     /// Updates the memory that it holds between two turns.
     fn count_held(&mut self) {
-        let queued = self.session.queue.as_ref().map_or(0, |queue| queue.bytes);
+        let queued =
+            self.session.queue.as_ref().map_or(0, |queue| queue.bytes) + self.wait.memory();
         let replies = self.replies.borrow();
         // CLIENT LIST shows these values between two turns.
         self.session.client.note_buffers(

@@ -1,6 +1,6 @@
 //! Writes the replies of a connection.
 
-use super::{Connection, Gate};
+use super::Connection;
 use crate::config::Setting;
 use crate::resp::Output;
 use crate::server::dispatch::Service;
@@ -123,19 +123,19 @@ impl<S: Service> Connection<S> {
         }
         let mut replies = self.replies.borrow_mut();
         let (client, missing) = (&self.session.client, replies.waiting());
-        if self.session.queue.as_ref().is_some_and(|queue| queue.is_sent) && client.is_tracking() {
+        if self.wait.is_exec() && client.is_tracking() {
             // An invalidation must follow the values that EXEC has read.
             return;
         }
         // What a coordinator pushes has been held at its node, or only invalidates keys. A link for transactions
         // is only told that a wait for locks is over.
-        if !Self::FORWARDS && !self.session.carries_transactions {
+        if !Self::FORWARDS && !self.session.at_node.carries_transactions {
             self.session.exposure.bits |= Exposure::PUSHED;
         }
         // In Redis the output of MONITOR counts as replies, whereas messages do not.
         if self.session.reply_mode == ReplyMode::Off && self.session.is_monitoring() {
             client.take_pushed(&mut Output::default());
-        } else if self.gate != Gate::UntilAnswered || missing == 0 {
+        } else if !self.wait.is_for_replies() || missing == 0 {
             client.take_pushed(replies.writer());
         } else if missing == 1 && client.is_waiting() {
             // All replies before that one are complete, and no later request has been executed.

@@ -1,7 +1,6 @@
 //! What is atomic across nodes.
 
 use crate::config::{Atomicity, Param, Setting};
-use crate::feature::Feature;
 use crate::state::Server;
 
 impl Atomicity {
@@ -22,10 +21,10 @@ impl Server {
         }
     }
 
-    /// Returns the level in force. Outside a cluster, and until its feature level is raised, nodes have no locks.
+    /// Returns the level in force. Outside a cluster, nodes have no locks.
     #[inline]
     pub(crate) fn atomicity(&self) -> Atomicity {
-        if self.metadata.supports(Feature::Transactions) {
+        if self.cluster_handle().is_some() {
             self.config.choice_of(Setting::Atomicity)
         } else {
             Atomicity::Node

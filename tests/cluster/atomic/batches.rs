@@ -2,7 +2,7 @@
 
 use super::blocked::{block, flat};
 use super::recovery::{Coordinator, PATIENT_MS, key_sets};
-use super::{Holder, counter, pipeline, three_nodes};
+use super::{Holder, counter, exec, pipeline, three_nodes};
 use crate::cluster::harness::Cluster;
 use crate::cluster::standbys;
 use crate::tools::run_within;
@@ -97,6 +97,54 @@ fn waiting_transactions_commit_together_in_their_order() {
     let (_, replies, batches) = jam.end(clients);
     assert_eq!(Vec::from_iter(replies.iter().map(turn)), Vec::from_iter(1..=30));
     assert!(batches <= 5, "{batches}");
+}
+
+#[test]
+fn scripts_commit_together_beside_a_monitor() {
+    let mut jam = Jam::new(|_, _| {});
+    let mut monitor = jam.up.conn();
+    assert_eq!(monitor.cmd("MONITOR"), ok());
+    let script = format!("EVAL 'return redis.call(\"INCR\", KEYS[1])' 1 {}", jam.keys[2][0]);
+    let clients = (0..10).map(|_| jam.queue(jam.up.conn(), &script)).collect();
+    let (_up, replies, batches) = jam.end(clients);
+    assert_eq!(Vec::from_iter(replies.iter().map(turn)), Vec::from_iter(1..=10));
+    assert!(batches <= 3, "{batches}");
+    for _ in 0..10 {
+        while !monitor.read().text().contains("[0 lua] \"INCR\"") {}
+    }
+}
+
+#[test]
+fn a_request_that_cannot_share_a_batch_is_a_batch_of_one() {
+    let (up, [a, b, _]) = three_nodes(&[], 1);
+    let (mut conn, mut tracked, [a, b]) = (up.conn(), up.conn3(), [&a[0], &b[0]]);
+    let library = "#!lua name=l\\nredis.register_function('f', function(keys) return #keys end)";
+    assert_eq!(conn.cmd(&format!("FUNCTION LOAD \"{library}\"")).text(), "l");
+    assert_eq!(tracked.cmd("CLIENT TRACKING ON"), ok());
+    let (before, writes) =
+        (counter(&mut conn, "transaction_batches"), format!("SET {a} 1;SET {b} 2"));
+    assert_eq!(conn.cmd(&format!("FCALL f 2 {a} {b}")).int(), 2);
+    assert_eq!(exec(&mut tracked, &writes).items(), [ok(), ok()]);
+    assert_eq!(exec(&mut conn, &format!("{writes};PING")).items()[2].text(), "PONG");
+    assert_eq!(conn.cmd(&format!("WATCH {a}")), ok());
+    assert_eq!(exec(&mut conn, &format!("INCR {b}")).items(), [Value::Int(3)]);
+    assert_eq!(conn.cmd("FLUSHALL"), ok());
+    assert_eq!(counter(&mut conn, "transaction_batches") - before, 5);
+}
+
+#[test]
+fn a_long_script_holds_the_queue_only_until_it_is_busy() {
+    let (up, [a, b, _]) = three_nodes(&["--workers", "1"], 1);
+    let (mut conn, mut runner, keys) = (up.conn(), up.conn(), format!("{} {}", a[0], b[0]));
+    assert_eq!(conn.cmd("CONFIG SET busy-reply-threshold 300"), ok());
+    // The RENAME may share the script's batch, or waits behind it.
+    for pause_ms in [0, 100] {
+        runner.send(&format!("EVAL 'while true do end' 2 {keys}"));
+        std::thread::sleep(std::time::Duration::from_millis(pause_ms));
+        wait_for("BUSY", || conn.cmd(&format!("RENAME {keys}")).text().starts_with("BUSY"));
+        wait_for("the kill", || conn.cmd("SCRIPT KILL") == ok());
+        assert!(runner.read().text().starts_with("ERR Script killed"));
+    }
 }
 
 #[test]

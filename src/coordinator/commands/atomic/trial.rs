@@ -10,6 +10,7 @@ use crate::command::confinement::is_confined;
 use crate::command::scripting::trial::{NEEDS_OTHERS, SKIPPED};
 use crate::command::{Found, Runs, script_named};
 use crate::coordinator::Coordinator;
+use crate::coordinator::commands::flushing::Doomed;
 use crate::coordinator::link::Link;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::link::deliver::{Recipient, Target};
@@ -17,49 +18,46 @@ use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::users::carried;
 use crate::coordinator::plan::{Envelope, Stop};
 use crate::coordinator::router::returned::Usage;
+use crate::coordinator::router::scheduler::member::{Mode, Work};
 use crate::coordinator::router::scope::Scope;
-use crate::coordinator::router::{Router, scripts};
-use crate::coordinator::transaction::run_transaction;
+use crate::coordinator::router::scripts;
 use crate::resp::{Args, ArgsBuf, Error, Output, put_bulk, put_header};
 use crate::script::Script;
 use crate::server::failure::NodeReply;
-use crate::server::{Call, Client, Outcome};
-use crate::state::Atomicity;
+use crate::server::{Call, Client, Outcome, Wait};
+use crate::state::{Atomicity, InFlight, Trial};
 use crate::stats::Timestamp;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 /// A script that was sent to a node.
 struct Tried {
-    router: Rc<Router>,
+    coordinator: Coordinator,
     link: Weak<Link>,
-    client: Arc<Client>,
+    origin: (Arc<Client>, Mode),
     caller: Caller,
-    request: (Found, ArgsBuf, u8),
+    work: Work,
     usage: Usage,
 }
 
 impl Recipient for Tried {
     fn receive(self: Box<Self>, reply: NodeReply, now: Timestamp) {
-        let Tried { router, link, client, caller, request, usage } = *self;
-        let reply = reply.unwrap_or_else(|failure| failure.encode());
+        let Tried { coordinator, link, origin, caller, work, usage } = *self;
+        let (router, reply) =
+            (&coordinator.router, reply.unwrap_or_else(|failure| failure.encode()));
         if reply == NEEDS_OTHERS {
             router.returned.remember(usage);
         } else if reply != SKIPPED {
             router.returned.forget(usage);
             return caller.answer(&reply, now);
         }
-        let id = client.id;
+        let id = origin.0.id;
         if let Some(link) = link.upgrade() {
             // Further scripts would be returned, too.
             link.sent_scripts().last.take_if(|(sender, _)| *sender == id);
         }
-        let own = router.clone();
-        let run = async move {
-            let reply = run_transaction(&own, &client, &caller, request).await;
-            caller.answer(&reply, Timestamp::now());
-        };
-        router.returned.run_in_turn(id, Box::pin(run));
+        // The queue keeps the order of the client's scripts.
+        coordinator.transact_singly(origin, work, caller, Doomed::default());
     }
 }
 
@@ -78,20 +76,26 @@ impl Coordinator {
         usage_of(script.as_deref(), found, args)
     }
 
-    /// Returns whether a local node may try a script now. If not, [`Coordinator::try_script`] decides.
+    /// Returns how a local node may run a script now. With `None`, [`Coordinator::try_script`] decides.
     #[inline]
-    pub(crate) fn may_try_locally(&self, call: &Call<'_>, found: Found, args: Args<'_>) -> bool {
+    pub(crate) fn local_trial(
+        &self,
+        call: &Call<'_>,
+        found: Found,
+        args: Args<'_>,
+    ) -> Option<Trial> {
         let script = || found.row.run.runs.and_then(|runs| script_named(call.server, runs, args));
         // Any other script may use keys of other nodes, or publish there, and must not overtake the client's requests.
         let is_in_turn =
             call.replies.borrow().waiting() == 0 || script().as_deref().is_some_and(is_confined);
-        let may_be_queued = call.session.in_flight.prefers_batch
-            || self.contend(call, std::iter::once((found, args)));
+        let may_be_queued =
+            matches!(call.wait, Wait::Order) || self.contend(call, std::iter::once((found, args)));
         let is_costly =
             || script().is_none_or(|it| self.router.returned.is_simple(&it.digest) == Some(false));
-        is_in_turn
+        let may_try = is_in_turn
             && (!may_be_queued || is_costly())
-            && !self.router.returned.has(|| self.usage(found, args))
+            && !self.router.returned.has(|| self.usage(found, args));
+        may_try.then(|| if self.router.is_atomic(found) { Trial::Running } else { Trial::Executed })
     }
 
     /// Records that a local node has returned a script, so that its next run is a transaction.
@@ -103,11 +107,11 @@ impl Coordinator {
     pub(super) fn try_script(
         &self,
         call: &mut Call<'_>,
-        (found, runs): (Found, Runs),
-        args: Args<'_>,
+        (found, runs, args): (Found, Runs, Args<'_>),
+        scope: Result<Scope, Stop>,
     ) -> Outcome {
         let follows = call.replies.borrow().waiting() > 0;
-        let follows_scripts = follows && call.session.in_flight.are_scripts;
+        let follows_scripts = follows && call.session.routing.in_flight == InFlight::Scripts;
         let script = script_named(call.server, runs, args);
         let is_plain = !follows_scripts
             && call.server.atomicity() != Atomicity::Strict
@@ -120,11 +124,10 @@ impl Coordinator {
         if is_unknown && self.learn(call, std::iter::once(args.at(1))) {
             return Outcome::Wait;
         }
-        let since = Self::first_try(call);
-        let node = match self.router.scope(found, args) {
+        let node = match scope {
             Ok(Scope::OneNode(node)) => node,
             Ok(_) => return self.transact(call, found, args),
-            Err(Stop::Wait) => return self.try_later(call, since),
+            Err(Stop::Wait) => return self.try_later(call),
             Err(Stop::Fail(error)) => return call.reject_request(error),
         };
         if let Some(script) = script.as_deref().filter(|_| !follows)
@@ -142,26 +145,26 @@ impl Coordinator {
         if !follows_scripts && !Self::is_in_turn(call, Class::Slow) {
             return Outcome::Wait;
         }
-        let (routes, client) = (self.router.routes(), call.session.client.clone());
+        let (routes, client) = (self.router.routes(), call.session.client.id);
         let link = routes.link(node, call.session.proto(), Class::Slow);
         if follows_scripts
-            && link.sent_scripts().last != Some((client.id, call.session.in_flight.scripts))
+            && link.sent_scripts().last != Some((client, call.session.routing.scripts))
         {
             return wait_for_order(call);
         }
         if !link.accepts() {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
-        let in_flight = &mut call.session.in_flight;
-        (in_flight.are_scripts, in_flight.scripts) = (!is_plain, in_flight.scripts.wrapping_add(1));
-        link.sent_scripts().last = (!is_plain).then_some((client.id, in_flight.scripts));
-        let db = call.session.db();
+        let routing = &mut call.session.routing;
+        routing.in_flight = if is_plain { InFlight::Anywhere } else { InFlight::Scripts };
+        routing.scripts = routing.scripts.wrapping_add(1);
+        link.sent_scripts().last = (!is_plain).then_some((client, routing.scripts));
         let tried = Box::new(Tried {
-            router: self.router.clone(),
+            coordinator: self.clone(),
             link: Rc::downgrade(link),
-            client,
+            origin: Self::origin(call),
             caller: Caller::reserve(call, found.id, 2 * args.buffer_len(), false),
-            request: (found, args.to_owned(), db),
+            work: Work::Request(found, args.to_owned()),
             usage,
         });
         let with_text = scripts::prepare(call.server, (link, true), (found, args), script);
@@ -170,14 +173,13 @@ impl Coordinator {
         let envelope = Envelope::of(call.session);
         let target = Target::Other(tried);
         link.send(envelope, call.started, target, |out| encode(out, follows_scripts, rules, args));
-        // Otherwise, monitors would see the client's next request before the calls of this script.
-        if call.server.monitors.is_empty() { Outcome::Pending } else { Outcome::UnderWay }
+        Self::after_script(call)
     }
 }
 
 /// Makes a script wait for the earlier requests of its client.
 fn wait_for_order(call: &mut Call<'_>) -> Outcome {
-    call.session.in_flight.prefers_batch = true;
+    *call.wait = Wait::Order;
     Outcome::Wait
 }
 

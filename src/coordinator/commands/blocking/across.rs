@@ -6,13 +6,12 @@ use crate::command::Found;
 use crate::coordinator::link::waiters::{Pool, Taker};
 use crate::coordinator::link::wakeups::{POLL, Wakeup};
 use crate::coordinator::plan::Stop;
-use crate::coordinator::plan::transaction::NodeReplies;
+use crate::coordinator::plan::transaction::Committed;
 use crate::coordinator::router::Router;
-use crate::coordinator::router::scheduler::MEMBERS_MAX;
-use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, Room, When};
+use crate::coordinator::router::scheduler::member::{Condition, MEMBERS_MAX, Work};
+use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When};
 use crate::coordinator::transaction::command::submit;
 use crate::coordinator::transaction::txn::Txn;
-use crate::feature::Feature;
 use crate::resp::raw::{encode_error, is_busy};
 use crate::resp::{Args, Error, ErrorCode, is_nothing};
 use crate::server::sleep;
@@ -27,16 +26,12 @@ use std::rc::Rc;
 impl Waiting {
     /// Executes a request without blocking. Returns its reply, unless the client does not wait any more.
     pub(super) async fn transact(&self, args: Args<'_>) -> Option<Bytes> {
-        let run = async |attempt: &mut Attempt| {
-            let origin = submit(attempt, (self.found, args), self.mode(), When::AtCommit).await?;
-            attempt.prepare().await?;
-            if self.is_over() {
-                return Ok(None);
-            }
-            Ok(Some(origin.reply(self.caller.proto(), &attempt.commit().await?)))
-        };
-        let done = Txn::new(&self.router, self.caller.is_quiet, Room::Needed).complete(run).await;
-        done.unwrap_or_else(|failure| Some(failure.encode()))
+        let (work, condition) =
+            (Work::Request(self.found, args.to_owned()), Condition::Blocked(self.blocked.clone()));
+        match self.router.transact(self.origin(), work, condition).await {
+            Ok(committed) => committed.map(Committed::reply),
+            Err(failure) => Some(failure.encode()),
+        }
     }
 
     /// Like [`Waiting::pop`], but sees all keys at one moment.
@@ -78,12 +73,8 @@ impl Round<'_> {
         let mut keys: Vec<usize> = self.request.numbers().filter(has_primary).collect();
         while !keys.is_empty() && self.takers.borrow().iter().any(|it| it.is_waiting()) {
             let run = async |attempt: &mut Attempt| self.attempt(attempt, &keys).await;
-            let mut txn = Txn::new(self.router, false, Room::Needed);
-            if let Some(node) = self.pool.and_then(|pool| pool.contested.get()) {
-                txn.expect_conflict_at(Some(node));
-                txn.expect_slots(self.slots(&keys));
-            }
-            let error = match txn.complete(run).await {
+            let contested = self.pool.and_then(|pool| pool.contested.get());
+            let error = match Txn::new(self.router, contested).complete(run).await {
                 Ok(has_more) => return has_more,
                 Err(failure) => failure.encode(),
             };
@@ -135,21 +126,17 @@ impl Round<'_> {
 
     /// Pops from the keys with these numbers.
     async fn attempt(&self, attempt: &mut Attempt, keys: &[usize]) -> Result<bool, Halt> {
+        attempt.need_room();
+        attempt.begin(&self.slots(keys)).await?;
         self.release();
         let (request, kind, db) =
             (self.request, self.found.row.group.kind(), self.takers.borrow()[0].blocked.db);
-        let has_batches = self.router.server().metadata.supports(Feature::Batches);
         // One that arrives later may be about an element that this attempt does not see.
         let notices: Vec<_> = keys.iter().map(|&key| self.notice(key)).collect();
         let began = Timestamp::now();
         attempt.lock(self.slots(keys)).await?;
         for key in keys.iter().map(|&key| request.key(key)) {
-            let verb = if has_batches {
-                Verb::Count { db, kind, key }
-            } else {
-                Verb::Probe { db, kind, key }
-            };
-            attempt.ask(slot_of(key), verb)?;
+            attempt.ask(slot_of(key), Verb::Count { db, kind, key })?;
         }
         let stocks = Vec::from_iter(attempt.replies().await?.iter().map(|it| Stock::parse(it)));
         if let Some(pool) = self.pool {
@@ -169,7 +156,7 @@ impl Round<'_> {
         let mut left = Vec::from_iter(stocks.iter().zip(&notices).map(available));
         // BLMOVE reads its element before the commit, so a node would end a batch after each.
         let moves = self.found.row.keys.positions(request.args()).count() > request.numbers().len();
-        let most = if has_batches && !moves { MEMBERS_MAX } else { 1 };
+        let most = if moves { 1 } else { MEMBERS_MAX };
         let Some(pops) = self.assign(&stocks, &mut left, most) else {
             sleep(POLL).await;
             return Ok(false);
@@ -185,10 +172,8 @@ impl Round<'_> {
             origins.push(submit(attempt, (self.found, pop.args()), mode, When::AtCommit).await?);
         }
         let mut is_used = Vec::from_iter(stocks.iter().map(|it| it.elements == 0));
-        // Without batches, a node only says whether a key has any element.
-        let may_be_left = !has_batches
-            || stocks.iter().any(|it| it.is_other)
-            || left.iter().any(|&count| count > 0);
+        let may_be_left =
+            stocks.iter().any(|it| it.is_other) || left.iter().any(|&count| count > 0);
         let is_unserved = |it: &Rc<Taker>| it.is_waiting() && !it.is_assigned.get();
         let mut has_more =
             may_be_left && !pops.is_empty() && self.takers.borrow().iter().any(is_unserved);
@@ -198,12 +183,12 @@ impl Round<'_> {
                 self.release();
                 return Ok(true);
             }
-            let replies = NodeReplies::new(attempt.commit_batch().await?);
+            let replies = attempt.commit().await?;
             for (position, (Pop { taker, key }, origin)) in
                 pops.into_iter().zip(origins).enumerate()
             {
                 let reply = match attempt.is_confirmed(position) && replies.has(&origin) {
-                    true => origin.reply_from(taker.proto, &replies),
+                    true => origin.reply(taker.proto, &replies),
                     false => Txn::in_doubt().encode(),
                 };
                 is_used[key] |= !reply.starts_with(b"-") && !puts_back(self.found, request.args());

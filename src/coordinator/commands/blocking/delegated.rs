@@ -2,12 +2,11 @@
 
 use super::Waiting;
 use crate::cluster::slot_of;
-use crate::command::flag;
+use crate::command::{flag, lookup};
 use crate::coordinator::link::blocked::BlockedLink;
 use crate::coordinator::link::waiters::Delegation;
 use crate::coordinator::link::wakeups::POLL;
-use crate::coordinator::transaction::attempt::{Attempt, Room, When};
-use crate::coordinator::transaction::txn::Txn;
+use crate::coordinator::router::scheduler::member::{Condition, Mode, Work};
 use crate::resp::raw::{elements, encode_error, first_line, text};
 use crate::resp::{Args, ArgsBuf};
 use crate::server::sleep;
@@ -113,11 +112,11 @@ impl Waiting {
             // A moved element stays in its target, and a delivered entry stays pending.
             return if self.is_of_streams() { refusal } else { reply };
         };
-        let run = async |attempt: &mut Attempt| {
-            attempt.send(request.args(), self.mode(), When::AtCommit).await?;
-            attempt.commit().await
-        };
-        if let Err(failure) = Txn::new(&self.router, true, Room::Unneeded).complete(run).await {
+        let Ok(found) = lookup(request.args()) else { return reply };
+        let (client, mode) = self.origin();
+        let (origin, work) =
+            ((client, Mode { is_quiet: true, ..mode }), Work::Request(found, request));
+        if let Err(failure) = self.router.transact(origin, work, Condition::PutsBack).await {
             tracing::warn!(
                 code = failure.into_error().code(),
                 "cannot put back what was popped for a client that has left"

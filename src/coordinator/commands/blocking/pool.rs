@@ -13,7 +13,6 @@ use crate::command::Found;
 use crate::coordinator::link::waiters::{Blocked, Pool, Taker};
 use crate::coordinator::link::wakeups::{POLL, Wakeup};
 use crate::coordinator::router::Router;
-use crate::feature::Feature;
 use crate::server::{sleep, sleep_until};
 use crate::state::Ended;
 use crate::stats::Timestamp;
@@ -184,8 +183,7 @@ async fn serve_clients(router: &Rc<Router>, found: Found, pool: &Pool) {
 /// Asks the nodes for a notification about each key, in the turn of the pool's oldest client.
 fn register(router: &Router, pool: &Pool, before: Vec<Option<Wakeup>>) -> Vec<Option<Wakeup>> {
     let Some(oldest) = pool.prune() else { return before };
-    let has_ages = router.server().metadata.supports(Feature::Batches);
-    if has_ages && pool.blocked.since.replace(Some(oldest)) != Some(oldest) {
+    if pool.blocked.since.replace(Some(oldest)) != Some(oldest) {
         before.iter().flatten().for_each(Wakeup::change_turn);
     }
     let watched = watch(router, &pool.blocked, before);

@@ -28,7 +28,7 @@ impl Coordinator {
         join: Join,
     ) -> Outcome {
         let (router, request) = (self.router.clone(), args.to_owned());
-        let (db, class) = (call.session.db(), call.session.link_class);
+        let (db, class) = (call.session.db(), call.session.routing.link_class);
         let caller = Caller::reserve(call, found.id, request.memory(), true).watched();
         let (first, indexes) = (router.ask(&caller, class, parts, join), Doomed::of(call, found));
         spawn_local(async move {

@@ -5,10 +5,9 @@ use crate::coordinator::commands::watching;
 use crate::coordinator::plan::Part;
 use crate::coordinator::plan::failure::NOT_SENT;
 use crate::coordinator::plan::gather::{Held, Sink};
-use crate::coordinator::plan::transaction::Transaction;
+use crate::coordinator::plan::transaction::{NodeReplies, Transaction};
 use crate::coordinator::router::dedicated::{DedicatedLink, DedicatedLinks, gather};
 use crate::coordinator::router::{LinkChoice, Router};
-use crate::coordinator::transaction::queue::Executed;
 use crate::resp::Error;
 use crate::server::failure::NodeReply;
 use crate::state::Client;
@@ -25,6 +24,9 @@ const TORN: Error = Error::new(
     "ERR a watched key has changed while EXEC was executed: some nodes have executed their part, others nothing",
 );
 
+/// An EXEC with the replies of its nodes, or with its own reply if some have not executed their parts.
+pub(crate) type Executed = (Transaction, Result<NodeReplies, Bytes>);
+
 /// Parts that are sent together, with their numbers.
 type Stage = Vec<(usize, Part)>;
 
@@ -38,7 +40,7 @@ struct Shared {
 
 /// See the module.
 pub(crate) struct Stages {
-    task: Pin<Box<dyn Future<Output = Result<Executed, Error>>>>,
+    task: Pin<Box<dyn Future<Output = Result<Option<Executed>, Error>>>>,
     shared: Rc<Shared>,
 }
 
@@ -62,8 +64,8 @@ impl Stages {
         Stages { task, shared }
     }
 
-    /// Goes on as far as possible. Returns the result, if there is one.
-    pub(crate) fn poll(&mut self) -> Poll<Result<Executed, Error>> {
+    /// Goes on as far as possible. The result is `None` if a watched key has changed.
+    pub(crate) fn poll(&mut self) -> Poll<Result<Option<Executed>, Error>> {
         self.task.as_mut().poll(&mut Context::from_waker(Waker::noop()))
     }
 
@@ -81,7 +83,11 @@ struct Sender {
 }
 
 impl Sender {
-    async fn run(&self, transaction: Transaction, parts: Vec<Part>) -> Result<Executed, Error> {
+    async fn run(
+        &self,
+        transaction: Transaction,
+        parts: Vec<Part>,
+    ) -> Result<Option<Executed>, Error> {
         // Otherwise, the first nodes would execute their parts before another refuses its own.
         if let Some(dedicated_links) = self
             .dedicated_links
@@ -116,6 +122,7 @@ impl Sender {
                 return Ok(None);
             }
         }
+        let replies = transaction.check(&replies);
         Ok(Some((transaction, replies)))
     }
 

@@ -295,7 +295,7 @@ impl Attempt {
         bytes_max: usize,
     ) -> Result<(), Halt> {
         keys.retain(|&(db, key)| self.copies.get(db, key).is_none());
-        if keys.is_empty() || !self.router.server().metadata.supports(Feature::Batches) {
+        if keys.is_empty() {
             return Ok(());
         }
         keys.sort_unstable();

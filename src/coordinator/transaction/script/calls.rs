@@ -53,7 +53,7 @@ impl<'a> Calls<'a> {
         let server = attempt.router.server().clone();
         let mut session = Session::new(client.clone(), &server);
         session.refresh_user(&server);
-        (session.in_exec, session.in_script) = (true, true);
+        (session.execution.in_exec, session.execution.in_script) = (true, true);
         Ok(Calls {
             server,
             session,

@@ -1,21 +1,20 @@
-//! What a connection's requests wait for from the disk tier (`node/cold.rs`).
+//! The cold values that a connection holds for its requests (`node/cold.rs`).
 
 use crate::store::Read;
 use crate::store::{ColdValue, Reading, Steps, Store};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+/// What a request needs of a store before it can run.
 pub(crate) enum DiskNeed {
     /// The end of these reads.
-    Values(Arc<Reading>),
+    Values(Arc<Store>, Arc<Reading>),
     /// Room in memory for a write of so many bytes.
-    Room(usize),
+    Room(Arc<Store>, usize),
 }
 
 #[derive(Default)]
-pub(crate) struct DiskWait {
-    /// What the last request needs of a store, until its connection has begun to wait for that.
-    pub(crate) new: Option<(Arc<Store>, DiskNeed)>,
+pub(crate) struct DiskReads {
     /// The values that the next request waits for, or has waited for.
     pub(crate) reading: Option<Arc<Reading>>,
     /// The reads for the requests behind it, which keep their values in memory.
@@ -27,22 +26,17 @@ pub(crate) struct DiskWait {
     steps: Option<Arc<Steps>>,
 }
 
-impl DiskWait {
-    pub(crate) fn begin(&mut self, store: &Arc<Store>, need: DiskNeed) {
-        self.new = Some((store.clone(), need));
-    }
-
-    /// Has the request wait for values, unless it does already.
-    pub(crate) fn await_values(&mut self, store: &Arc<Store>, reading: Reading) {
+impl DiskReads {
+    /// Notes the values that the request needs. Returns them, unless the connection waits for its values already.
+    pub(crate) fn await_values(&mut self, reading: Reading) -> Option<Arc<Reading>> {
         match &self.reading {
-            Some(earlier) if !earlier.has_ended() => return,
+            Some(earlier) if !earlier.has_ended() => return None,
             // A few values have moved or gone to disk during the request's turn. In the queue for another turn, it would
             // hold the other values for long, or lose them and never end.
             Some(_) => _ = reading.begin(),
             None => {}
         }
-        let reading = self.reading.insert(Arc::new(reading)).clone();
-        self.begin(store, DiskNeed::Values(reading));
+        Some(self.reading.insert(Arc::new(reading)).clone())
     }
 
     /// Keeps the first values of the running request in memory, and has it read the `rest` in steps.

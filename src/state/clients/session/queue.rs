@@ -11,8 +11,6 @@ pub(crate) struct Queue {
     pub(crate) bytes: usize,
     /// Whether a command was refused, so that EXEC must fail.
     pub(crate) aborted: bool,
-    /// Nodes execute it, and its reply has no place among the pending ones yet.
-    pub(crate) is_sent: bool,
 }
 
 impl Queue {

@@ -1,0 +1,195 @@
+//! A request in the queue of transactions, or in a batch.
+
+use crate::cluster::slot_of;
+use crate::command::{Found, Route, Runner, Runs, flag, queued};
+use crate::coordinator::link::waiters::Blocked;
+use crate::coordinator::plan::gather::Caller;
+use crate::coordinator::plan::transaction::Committed;
+use crate::coordinator::router::Router;
+use crate::coordinator::router::dedicated::DedicatedLinks;
+use crate::resp::{Args, ArgsBuf, Proto};
+use crate::server::failure::Failure;
+use crate::server::{Client, Queue, Server};
+use std::rc::Rc;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+/// The most members of a batch.
+pub(crate) const MEMBERS_MAX: usize = 1024;
+
+pub(crate) enum Work {
+    Request(Found, ArgsBuf),
+    Exec(Queue),
+}
+
+/// Why a request is in the queue. Only a `Transaction` draws in the requests of other connections, and a `Guest` draws
+/// in none. Otherwise the queue would never empty, and requests that need no transaction would stay slow.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Role {
+    /// It needs several nodes, or the links cannot keep its order.
+    Transaction,
+    /// It needs several nodes, and cannot share its batch.
+    Single,
+    /// It is an EXEC or script for one node, which would wait there for the locks of this queue.
+    Contender,
+    /// It follows one of these on its connection.
+    Guest,
+}
+
+/// How a member is executed.
+#[derive(Clone, Copy)]
+pub(crate) struct Mode {
+    pub(crate) db: u8,
+    pub(crate) proto: Proto,
+    /// CLIENT NO-TOUCH is on.
+    pub(crate) is_quiet: bool,
+}
+
+/// What must still hold when a member commits.
+pub(crate) enum Condition {
+    /// The server has not closed the client's connection. The client may have gone on with a new one, and would find its
+    /// older write applied after its newer ones.
+    Connected,
+    /// The same, and no watched key has changed.
+    Unchanged(Watch),
+    /// The same, and the client is still blocked.
+    Blocked(Rc<Blocked>),
+    /// Nothing: the member puts back what was popped for a client that has left. Full memory does not refuse it either.
+    PutsBack,
+}
+
+/// The keys that a client watches.
+pub(crate) struct Watch {
+    pub(crate) slots: Vec<u16>,
+    pub(crate) links: Box<DedicatedLinks>,
+    /// The nodes have been asked about the keys, which ends the watch.
+    pub(crate) is_checked: bool,
+}
+
+/// The result of a [`Single`]. `None` if its condition has ceased to hold, so that nothing was executed.
+pub(crate) type Executed = Result<Option<Committed>, Failure>;
+
+/// What a member has that is a batch of its own.
+pub(crate) struct Single {
+    /// The router that has queued it. That of a client with CLIENT TRACKING has the client's own links.
+    pub(crate) router: Rc<Router>,
+    pub(crate) condition: Condition,
+    pub(crate) result: oneshot::Sender<Executed>,
+}
+
+pub(crate) enum Recipient {
+    Client(Caller),
+    /// For the role `Single`.
+    Task(Box<Single>),
+}
+
+pub(crate) struct Member {
+    pub(crate) work: Work,
+    pub(crate) role: Role,
+    pub(crate) mode: Mode,
+    pub(crate) client: Arc<Client>,
+    pub(crate) recipient: Recipient,
+    /// Those of its declared and watched keys, sorted.
+    pub(crate) slots: Vec<u16>,
+    /// Its batch may have so many members, since a larger one has failed or has taken long.
+    pub(super) company_max: usize,
+    /// An earlier request of its connection has waited for a table in vain, so this one does not wait again.
+    pub(crate) is_overdue: bool,
+}
+
+/// Returns the slots of the keys and channels that requests name.
+pub(crate) fn named_slots<'a>(
+    requests: impl Iterator<Item = (Found, Args<'a>)>,
+) -> impl Iterator<Item = u16> {
+    requests.flat_map(|(found, args)| {
+        let channel = (found.row.route == Route::Channel).then_some(1);
+        found.row.keys.positions(args).chain(channel).map(move |at| slot_of(args.at(at)))
+    })
+}
+
+/// Returns whether a command may share a batch with other requests. A repeated attempt would change the variables of a
+/// function's library twice, and a command about all keys would lock out all other transactions.
+pub(crate) fn may_share(found: Found) -> bool {
+    let row = found.row;
+    let is_keyed =
+        matches!(row.route, Route::OneSlot | Route::Split(_) | Route::Combine | Route::Channel);
+    let has_names = row.route == Route::Channel || !row.keys.is_none();
+    is_keyed
+        && found.runner == Runner::Handler
+        && row.flags & (flag::ADMIN | flag::NO_MULTI | flag::FILLS) == 0
+        && row.run.runs.map_or(has_names, |runs| runs != Runs::Function)
+}
+
+impl Work {
+    pub(crate) fn requests(&self) -> impl Iterator<Item = (Found, Args<'_>)> {
+        let (request, queue) = match self {
+            Work::Request(found, args) => (Some((*found, args.args())), None),
+            Work::Exec(queue) => (None, Some(queue)),
+        };
+        request.into_iter().chain(queue.into_iter().flat_map(queued))
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Work::Request(_, args) => args.memory(),
+            Work::Exec(queue) => queue.bytes,
+        }
+    }
+
+    pub(super) fn commands(&self) -> usize {
+        match self {
+            Work::Request(..) => 1,
+            Work::Exec(queue) => queue.commands.len(),
+        }
+    }
+}
+
+impl Member {
+    pub(crate) fn new(
+        (client, mode): (Arc<Client>, Mode),
+        work: Work,
+        role: Role,
+        recipient: Recipient,
+    ) -> Self {
+        let mut slots = Vec::from_iter(named_slots(work.requests()));
+        if let Recipient::Task(single) = &recipient
+            && let Condition::Unchanged(watch) = &single.condition
+        {
+            slots.extend(&watch.slots);
+        }
+        slots.sort_unstable();
+        slots.dedup();
+        let company_max = MEMBERS_MAX;
+        Member { work, role, mode, client, recipient, slots, company_max, is_overdue: false }
+    }
+
+    pub(crate) fn requests(&self) -> impl Iterator<Item = (Found, Args<'_>)> {
+        self.work.requests()
+    }
+
+    pub(crate) fn condition(&self) -> &Condition {
+        match &self.recipient {
+            Recipient::Client(_) => &Condition::Connected,
+            Recipient::Task(single) => &single.condition,
+        }
+    }
+
+    /// Returns the most members that its batch may have.
+    pub(super) fn company_max(&self) -> usize {
+        if self.role == Role::Single { 1 } else { self.company_max }
+    }
+
+    /// Returns whether so many replies wait for its client that it should not be executed yet.
+    pub(super) fn has_unread_replies(&self) -> bool {
+        matches!(&self.recipient, Recipient::Client(caller) if caller.has_unread_replies())
+    }
+
+    /// Counts a wait for the first of its keys whose slot meets a condition.
+    pub(crate) fn note_wait(&self, server: &Server, is_awaited: impl Fn(u16) -> bool) {
+        let mut keys = self
+            .requests()
+            .flat_map(|(found, args)| found.row.keys.positions(args).map(move |at| args.at(at)));
+        let key = keys.find(|key| is_awaited(slot_of(key)));
+        key.into_iter().for_each(|key| server.transactions.note_wait(key));
+    }
+}

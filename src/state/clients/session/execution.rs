@@ -1,0 +1,28 @@
+//! What the handlers of commands know of the EXEC or script that calls them.
+
+/// On a node: the state of a connection's last script.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Trial {
+    /// There was none, or it was returned to its coordinator. So are those that follow it.
+    #[default]
+    Returned,
+    /// It runs, and its coordinator can take it back.
+    Running,
+    Executed,
+}
+
+#[derive(Default)]
+pub(crate) struct Execution {
+    /// EXEC is running: commands must not block the client, or send it more than a reply.
+    pub(crate) in_exec: bool,
+    pub(crate) in_script: bool,
+    /// The script may use keys of any slots together.
+    pub(crate) mixes_slots: bool,
+    /// The script was undone, and waits for locked slots.
+    pub(crate) repeats_script: bool,
+    /// The current error reply comes from a script, and is already counted.
+    pub(crate) error_counted: bool,
+    /// SCRIPT DEBUG was refused, so the next script is, too.
+    pub(crate) expects_debugger: bool,
+    pub(crate) trial: Trial,
+}
