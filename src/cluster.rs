@@ -61,7 +61,8 @@
 //! # Why no read is stale
 //!
 //! A node checks the [`Fence`] before it executes a request, and again before it replies. The following rules make that
-//! sufficient. `cluster/simulation.rs` removes each of them to show what goes wrong without it:
+//! sufficient. `cluster/simulation.rs` removes each of them but *ticket*, which `cluster/migration/imports.rs` tests, to
+//! show what goes wrong without it:
 //!
 //! 1. *table*: a node serves only slots from a table that came with a lease from the leader.
 //! 2. *drop*: if the `since` of a slot differs from the one under which the node last held it, the node drops all of
@@ -97,8 +98,8 @@
 //!    stream, which is filled only once.
 //! 3. *revoke*: the primary stops waiting only when a table has revoked the stream. A standby never asks for that: it
 //!    cannot tell a broken stream from a dead primary.
-//! 4. *reborn*, *outlast*: a stream names both incarnations. A restarted primary gets no lease and counts as lost. As
-//!    always, the last lease has to end first.
+//! 4. *outlast*: a restarted primary gets no lease and counts as lost. As always, the last lease has to end before its
+//!    standby takes over.
 //! 5. *discard*, *depose*: a primary that finds itself replaced sends no held reply, and hands no keys over.
 //! 6. *halt*: a switchover takes two tables. The second follows when the primary has confirmed the first, under which it
 //!    serves nothing.
@@ -124,8 +125,6 @@
 //! 4. *lineage*: a process that is admitted anew forgets its slots and their tickets, as another one may have served them in between.
 //! 5. *addressed*: keys are handed over only to a process that knows the table which has admitted their next primary.
 //! 6. *refuse*: a next primary evicts nothing for the keys of a stopping server that can save them.
-//!
-//! Below feature level 2, a cluster parks its slots instead (`cluster/parked.rs`).
 //!
 //! # After a crash
 //!
@@ -168,7 +167,6 @@ mod links;
 pub(crate) mod metadata;
 pub(crate) mod migration;
 pub(crate) mod outlook;
-mod parked;
 mod ports;
 mod protocol;
 mod rules;
@@ -198,7 +196,6 @@ pub(crate) use lease::{Action as NodeAction, Identity, Lease, capacity};
 pub(crate) use migration::copies::StringCopy;
 pub(crate) use migration::imports::{Imports, Incomplete};
 pub(crate) use migration::transfers::{LostKeys, Transfers};
-pub(crate) use parked::Claim;
 pub(crate) use ports::{Port, Ports};
 pub(crate) use protocol::message::{Copied, Grant, Heartbeat, Move, Role};
 pub(crate) use protocol::proof::Challenge;
@@ -219,6 +216,7 @@ pub(crate) use status::warnings::{HeldStop, Profile, Warning};
 pub(crate) use status::{MERGE_ADVICE, Machine, Overview, View};
 pub(crate) use status::{MemberState, MemberStatus, Status};
 pub(crate) use table::Table;
+pub(crate) use table::conversion::UNKNOWN_INCARNATION;
 pub(crate) use table::placement::quotas;
 pub(crate) use table::runs::SlotRuns;
 pub(crate) use table::{ClusterId, Epoch, Loss, Member, NodeId, Update};

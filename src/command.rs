@@ -51,7 +51,7 @@ pub(crate) use admin::config::{
 pub(crate) use admin::intake::note_import;
 pub(crate) use admin::latency::no_samples;
 pub(crate) use admin::leaving::{Memory, needs_leader, remove_node};
-pub(crate) use admin::metadata::{NOT_UPGRADED, Undo, check_features, edit as metadata_edit};
+pub(crate) use admin::metadata::{Undo, check_features, edit as metadata_edit};
 pub(crate) use admin::saving::can_save;
 pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 #[cfg(test)]

@@ -43,17 +43,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use subtle::ConstantTimeEq;
 
-/// Why `appendonly yes` is refused in an upgraded cluster.
-pub(crate) const LOG_NEEDS_LEVEL: &str = "an append-only file needs feature level 2: upgrade all members, and run `larder cluster upgrade` first";
-
 /// Returns whether a value turns the log on.
 pub(crate) fn asks_for_log(param: &Param, text: &str) -> bool {
     Setting::Appendonly.is(param) && text.eq_ignore_ascii_case("yes")
 }
-
-/// Why a rule for exempt keys is refused in an upgraded cluster.
-pub(crate) const EXEMPTIONS_NEED_LEVEL: &str = "servers of an earlier release would evict these keys: upgrade all of them, \
-    and run `larder cluster upgrade` first";
 
 /// The memory of a node's exempt keys and its `maxmemory`, in bytes.
 #[derive(Clone, Copy)]

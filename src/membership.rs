@@ -29,12 +29,12 @@ mod disk;
 mod duplicate;
 mod enrolment;
 mod key;
+mod level_check;
 mod member_file;
 mod metadata;
 mod narration;
 mod network;
 mod node;
-mod parking;
 mod prefetch;
 mod raft;
 mod service;
@@ -48,11 +48,11 @@ mod wire;
 pub use disk::DataDir;
 pub(crate) use disk::stored_metadata;
 pub use key::ClusterKey;
+pub(crate) use level_check::check_level;
 pub(crate) use settings::{Kind, Settings};
 
 use crate::cluster::{ClusterHandle, Identity, NodeId, Order, Table};
 use crate::server::Server;
-use crate::state::NodeHandle;
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
 use network::Network;
@@ -137,11 +137,7 @@ impl Member {
             .filter(|_| server.process.is_server())
             .or(remembered);
         cluster.into_iter().for_each(|cluster| _ = server.process.home.set(cluster));
-        let open = |node: NodeHandle| {
-            let parking = parking::Parking::new(node.clone(), handle.clone())?;
-            anyhow::Ok((parking, member_file::MemberFile::open(node)?))
-        };
-        let files = server.node_handle().map(open).transpose()?;
+        let file = server.node_handle().map(member_file::MemberFile::open).transpose()?;
         let (started, wait) = sync_channel(1);
         let thread = std::thread::Builder::new().name("membership".to_owned()).spawn(move || {
             let options = LocalOptions::default();
@@ -189,7 +185,7 @@ impl Member {
                             handle,
                             orders,
                             settings.data,
-                            files,
+                            file,
                             replica,
                         ) {
                             driver.run().await;

@@ -11,6 +11,7 @@
 
 mod background;
 pub(crate) mod backup;
+mod claim;
 mod directory;
 mod dump_mark;
 pub(crate) mod excerpt;
@@ -86,22 +87,13 @@ pub(crate) fn open_without_directory(node: &NodeHandle) -> Result<()> {
     if crate::command::can_save(node) { background::start(node.clone()) } else { Ok(()) }
 }
 
-/// Keeps a final snapshot that must not be loaded for `larder import`. The node may serve afterwards.
-pub(crate) fn set_final_aside(node: &NodeHandle) -> Result<()> {
-    let directory = directory::of(node)?;
-    // An older snapshot must not take its place after a crash.
-    replace_latest(directory)?;
-    kept::set_aside(directory, LATEST)?;
-    consume_final(node)
-}
-
 /// Saves the keys of a member that has stopped with nobody to take them, for `larder import`.
 pub(crate) fn save_stranded(node: &NodeHandle) -> Result<()> {
     let fences = node.server.member().and_then(|cluster| cluster.fences.as_ref());
     let Some(fences) = fences else { return Ok(()) };
     let (slots, directory) = (fences.current().slots().clone(), directory::of(node)?);
     if node.store.lock_none(0, 0).keys_of(&slots) > 0 && !has_final(directory)? {
-        save::save(node, LATEST, Content::Slots(&slots, &[]), &|| Ok(()))?;
+        save::save(node, LATEST, Content::Slots(&slots), &|| Ok(()))?;
         let file = kept::set_aside(directory, LATEST)?.unwrap_or_default();
         tracing::warn!(
             file = %file.display(),
@@ -136,10 +128,9 @@ fn has_final(directory: &Path) -> Result<bool> {
     directory::has(directory, FINAL)
 }
 
-/// Writes the final snapshot of slots that the node no longer serves, with a note for the next process. No other
-/// snapshot is saved until [`consume_final`].
-pub(crate) fn save_final(node: &NodeHandle, slots: SlotSet, note: &[u8]) -> Result<Summary> {
-    write_final(node, Content::Slots(&slots, note))
+/// Writes the final snapshot of a node outside a cluster. No other snapshot is saved until [`consume_final`].
+pub(crate) fn save_final(node: &NodeHandle) -> Result<Summary> {
+    write_final(node, Content::Slots(&SlotSet::all()))
 }
 
 fn write_final(node: &NodeHandle, content: Content<'_>) -> Result<Summary> {
@@ -154,11 +145,6 @@ fn write_final(node: &NodeHandle, content: Content<'_>) -> Result<Summary> {
 /// Describes the final snapshot of a directory, without reading its keys.
 pub(crate) fn inspect_final(directory: &Path) -> Result<Option<Summary>> {
     has_final(directory)?.then(|| Ok(inspect(&directory.join(FINAL))?.summary)).transpose()
-}
-
-/// Loads the final snapshot into an empty node that does not serve yet. After an error, the node is still empty.
-pub(crate) fn load_final(node: &NodeHandle) -> Result<Summary> {
-    Ok(load::logged(node, inspect(&directory::of(node)?.join(FINAL))?)?.summary)
 }
 
 /// Durably turns the final snapshot, if there is one, into an ordinary one. The node may serve afterwards.
@@ -213,7 +199,7 @@ pub(crate) fn serve_alone(node: &NodeHandle, log: Option<Inspected>) -> Result<(
     if rounds.is_none() && !log::is_wanted(&node.server) {
         if has_log && !has_final {
             // It was loaded in part. An older snapshot must not take its place after a crash.
-            save_final(node, SlotSet::all(), &[])?;
+            save_final(node)?;
         }
         directory::remove(path, LOG)?;
     }

@@ -58,7 +58,9 @@ pub(crate) fn run(options: &Options, reread: reload::Reread<'_>) -> Result<ExitC
     let signals = Signals::catch()?;
     let systemd = systemd::Systemd::start()?;
     let config = member::configure(options)?;
-    let replicas = directory::replicas(options, &Plan::new(options, &config)?);
+    let plan = Plan::new(options, &config)?;
+    membership::check_level(&plan)?;
+    let replicas = directory::replicas(options, &plan);
     let options = &Options { replicas, ..options.clone() };
     memory::check_standby(options, &config)?;
     let plan = Plan::new(options, &config)?;

@@ -74,7 +74,7 @@ pub(crate) fn modules() -> impl Iterator<Item = &'static str> {
 }
 
 /// Returns the registered type with whose prefix the full name of a command begins.
-pub(crate) fn extension_of(command: &str) -> Option<&'static ExtensionType> {
+fn extension_of(command: &str) -> Option<&'static ExtensionType> {
     let has_prefix =
         |prefix| command.strip_prefix(prefix).is_some_and(|rest| rest.starts_with('.'));
     TYPES.iter().copied().find(|it| has_prefix(it.prefix))

@@ -250,13 +250,13 @@ fn cluster() -> Command {
              by force; the output says why\n  2  the command line is wrong",
         )
         .arg(server())
-        .arg(flag("force", None, "Stop even if keys are lost\nThey are on nodes that are down, cannot save, or are of an earlier release.").action(ArgAction::SetTrue))
+        .arg(flag("force", None, "Stop even if keys are lost\nThey are on nodes that are down or cannot save.").action(ArgAction::SetTrue))
         .args(login());
     let upgrade = Command::new("upgrade")
         .about("Raise the feature level once all members run this release")
         .after_help(
-            "Example:\n  larder cluster upgrade 10.0.0.3:6379\n\nAfter an upgrade, new features such as --maxdisk and \
-             --noevict-prefixes stay off until you raise the level. Raising the level cannot be undone: earlier releases \
+            "Example:\n  larder cluster upgrade 10.0.0.3:6379\n\nAfter an upgrade, new features such as the policy \
+             volatile-strings-lru stay off until you raise the level. Raising the level cannot be undone: earlier releases \
              are refused from then on. A new cluster has the level from the start.",
         )
         .arg(server())

@@ -124,7 +124,6 @@ impl Follower {
         let slot = self.table.served(self.table.slots.get(slot));
         let Some(number) = slot.primary else {
             let is_down = self.table.members.is_empty()
-                || self.table.is_parked()
                 || giver().is_some_and(|it| self.is_down(it.id) && !self.has_heir(it.id));
             return if is_down { Route::Down } else { Route::Wait };
         };

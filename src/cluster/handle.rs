@@ -255,25 +255,11 @@ impl ClusterHandle {
         }
         let is_stopping =
             self.stop.phase().is_some_and(|it| it >= Phase::Saving && it != Phase::Failed);
-        if (view.table.is_parked() || is_stopping) && report.leader_heard && !has_own_problem {
-            (report.serving, report.problem) = (false, self.why_parked(&view));
+        if is_stopping && report.leader_heard && !has_own_problem {
+            report.serving = false;
+            "stopping: nothing is served while the keys are saved".clone_into(&mut report.problem);
         }
         report
-    }
-
-    /// Explains what parked slots wait for.
-    fn why_parked(&self, view: &View) -> String {
-        if self.stop.phase().is_some_and(|phase| phase != Phase::Failed) {
-            return "stopping: nothing is served while the keys are saved".to_owned();
-        }
-        let text = "the cluster was stopped: nothing is served until all its nodes have loaded their snapshots";
-        let down = view.down.iter().filter_map(|&id| Some(view.table.member(id)?.address.as_str()));
-        match down.collect::<Vec<_>>().join(", ") {
-            missing if missing.is_empty() => text.to_owned(),
-            missing => format!(
-                "{text}. Start {missing}: after --resume-timeout, it goes on without their keys"
-            ),
-        }
     }
 
     /// Sends an errand to the membership. The table shows the result.

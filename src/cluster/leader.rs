@@ -14,7 +14,6 @@ mod joins;
 pub(super) mod matching;
 mod moves;
 mod pairing;
-mod parking;
 mod patience;
 mod pause;
 mod peer;
@@ -105,14 +104,11 @@ pub(crate) struct Leader<T> {
     refused: Option<(NodeId, Epoch)>,
     /// Whether nodes that want to join can be reached. `None`: not checked.
     ports: Option<Ports>,
-    /// The cluster's feature level.
-    level: u16,
     patience: patience::Patience,
     recovery: Recovery,
     pairing: pairing::Pairing,
     /// See [`Leader::shrink`].
     retiring: Option<NodeId>,
-    parking: parking::Parking,
     stop: Option<stop::Stop>,
     actions: Vec<Action>,
 }
@@ -129,9 +125,7 @@ impl<T: Controller> Leader<T> {
     pub(crate) fn of_new_cluster(decider: T, step_slots: u16, now_ms: u64) -> Self {
         let mut leader = Self::new(decider, step_slots, now_ms);
         (leader.begin_ms, leader.lease_from_ms) = (0, 0);
-        if leader.decider.table().is_parked() || leader.decider.table().has_tenures() {
-            leader.peers.values_mut().for_each(|peer| peer.lease_end_ms = 0);
-        }
+        leader.peers.values_mut().for_each(|peer| peer.lease_end_ms = 0);
         leader
     }
 
@@ -190,16 +184,14 @@ impl<T: Controller> Leader<T> {
             down: Vec::new(),
             refused: None,
             ports: None,
-            level: 0,
             patience: patience::Patience::default(),
             recovery: Recovery::default(),
-            parking: parking::Parking::default(),
             pairing: pairing::Pairing::default(),
             retiring: None,
             stop: None,
             actions: Vec::new(),
         };
-        leader.releases = leader.unsettled();
+        leader.releases = leader.unconfirmed_gifts();
         leader
     }
 
@@ -334,7 +326,7 @@ impl<T: Controller> Leader<T> {
         let is_news = |peer: &Peer| {
             peer.heartbeat.epoch != heartbeat.epoch || peer.report.as_ref() != Some(&report)
         };
-        let is_news = self.decider.table().gives_back() && self.peers.get(&id).is_some_and(is_news);
+        let is_news = self.peers.get(&id).is_some_and(is_news);
         let check_ms =
             was_down || is_news || has_copied || heartbeat.leaving || !self.releases.is_empty();
         if self.refused.is_none() && self.record_heartbeat(now_ms, heartbeat) {
@@ -414,23 +406,21 @@ impl<T: Controller> Leader<T> {
         }
     }
 
+    /// Returns a member that has been heard, and is up.
+    fn up(&self, id: NodeId, now_ms: u64) -> Option<&Peer> {
+        self.peers.get(&id).filter(|peer| peer.was_heard() && !peer.is_down(now_ms))
+    }
+
     /// Returns whether a node's lease has certainly expired.
     fn is_ended(&self, id: NodeId, now_ms: u64) -> bool {
         !self.rules.wait || self.peers.get(&id).is_none_or(|peer| now_ms >= peer.lease_end_ms)
     }
 
-    /// Returns whether the next primary can get slots. A node whose lease has ended does not serve them any more, but may
-    /// still have to hand over their keys, unless it is lost or was restarted.
-    fn is_over(&self, release: &Release, now_ms: u64) -> bool {
-        let Some(peer) = self.peers.get(&release.from) else { return true };
-        if self.decider.table().has_tenures() {
-            return peer.heartbeat.epoch >= release.epoch
-                || self.decider.table().number(release.from).is_none();
-        }
-        let is_empty = peer.was_heard() && peer.heartbeat.epoch == 0;
-        let has_no_keys = !self.rules.wait || is_empty || self.is_lost(release.from, now_ms);
-        let has_no_keys = has_no_keys && !self.has_heir(release.from, now_ms);
-        peer.heartbeat.epoch >= release.epoch || self.is_ended(release.from, now_ms) && has_no_keys
+    /// Returns whether the last primary has given slots up, or is no member any more. The end of its lease does not
+    /// suffice, as it may still have to hand over their keys.
+    fn is_over(&self, release: &Release) -> bool {
+        self.peers.get(&release.from).is_none_or(|peer| peer.heartbeat.epoch >= release.epoch)
+            || self.decider.table().number(release.from).is_none()
     }
 
     /// Proposes the next table if a change is needed.
@@ -438,9 +428,18 @@ impl<T: Controller> Leader<T> {
         // Leases of the previous leader may still hold.
         let is_new = now_ms < self.begin_ms;
         let is_early = now_ms < self.retry_ms.max(self.lease_from_ms);
-        if self.proposal.is_some()
-            || is_early
-            || self.is_sealing()
+        if self.proposal.is_some() || is_early {
+            return;
+        }
+        if self.decider.table().needs_conversion() {
+            // The table does not say who may still serve the slots between two primaries.
+            if !is_new {
+                let next = self.decider.table().converted(self.decider.next_epoch());
+                self.propose_table(next, Vec::new(), Vec::new());
+            }
+            return;
+        }
+        if self.is_sealing()
             || self.plan_streams(now_ms)
             || self.plan_admissions(now_ms)
             || self.plan_recoveries(now_ms)
@@ -449,11 +448,8 @@ impl<T: Controller> Leader<T> {
             return;
         }
         let mut releases = std::mem::take(&mut self.releases);
-        releases.retain(|release| !self.is_over(release, now_ms));
+        releases.retain(|release| !self.is_over(release));
         self.releases = releases;
-        if self.plan_parking(now_ms) {
-            return;
-        }
         let table = self.decider.table();
         let members = table.members.values().map(|member| member.id);
         let lost: Vec<NodeId> =
@@ -466,7 +462,7 @@ impl<T: Controller> Leader<T> {
         let absent = self.absent(now_ms);
         self.plan_moves(now_ms, &leaving, &absent);
         let table = self.decider.table();
-        let (unready, gives_back) = (self.unready(now_ms, &absent), table.gives_back());
+        let unready = self.unready(now_ms, &absent);
         let is_copied = |slot: u16, from: NodeId| {
             let peer = self.peers.get(&from).filter(|_| self.rules.copies);
             let can_receive = self.moves.next_primary(slot).is_none_or(|to| !unready.contains(&to));
@@ -479,7 +475,7 @@ impl<T: Controller> Leader<T> {
                 can_receive
                     && !absent.contains(&from)
                     && self.moves.is_copied(slot, peer, now_ms)
-                    && (!gives_back || has_served(peer))
+                    && has_served(peer)
             })
         };
         // Clients wait in each step, so members that finish copying at about the same time lose their slots together.
@@ -521,7 +517,7 @@ impl<T: Controller> Leader<T> {
     /// Returns the members that can neither give nor take slots now, but keep theirs.
     fn absent(&self, now_ms: u64) -> Vec<NodeId> {
         let members = self.decider.table().members.values().map(|member| member.id);
-        members.filter(|&id| self.records_tenures() && !self.is_present(id, now_ms)).collect()
+        members.filter(|&id| !self.is_present(id, now_ms)).collect()
     }
 
     /// Returns the members that cannot be handed slots now.
@@ -529,7 +525,7 @@ impl<T: Controller> Leader<T> {
         let table = self.decider.table();
         let is_ready = |peer: &Peer| {
             // Without its tenure, it could not save the keys.
-            peer.can_receive(now_ms) && (!table.has_tenures() || self.is_in_charge(peer))
+            peer.can_receive(now_ms) && self.is_in_charge(peer)
         };
         let is_unready =
             |id: &NodeId| absent.contains(id) || self.peers.get(id).is_some_and(|it| !is_ready(it));
@@ -553,9 +549,9 @@ impl<T: Controller> Leader<T> {
     /// Plans where slots will go, and informs their primaries of changes, so that they copy the keys first.
     fn plan_moves(&mut self, now_ms: u64, leaving: &[NodeId], absent: &[NodeId]) {
         let table = self.decider.table();
-        let moves = match table.has_tenures() && !self.does_any_stay(now_ms) {
-            true => Moves::begun(table),
-            false => detours::replan(&self.moves, table, (leaving, absent), &self.peers),
+        let moves = match self.does_any_stay(now_ms) {
+            true => detours::replan(&self.moves, table, (leaving, absent), &self.peers),
+            false => Moves::begun(table),
         };
         let concerned = moves.changed(&self.moves, table);
         self.moves = moves;
@@ -596,19 +592,12 @@ impl<T: Controller> Leader<T> {
     /// Informs coordinators when the set of unavailable members changes.
     fn mark_down(&mut self, now_ms: u64) {
         let table = self.decider.table();
-        let is_down = |&id: &NodeId| match table.has_tenures() {
-            true => !self.is_present(id, now_ms),
-            false => self.peers.get(&id).is_none_or(|peer| peer.is_down(now_ms)),
-        };
-        let mut down: Vec<NodeId> =
-            table.members.values().map(|it| it.id).filter(is_down).collect();
-        if table.has_tenures() {
-            // Requests would wait for their takeover.
-            let heirs = table.streams().filter(|(primary, it)| {
-                down.contains(&primary.id) && !self.may_soon_take_over(it, now_ms)
-            });
-            down.extend(heirs.map(|(_, stream)| stream.standby.id).collect::<Vec<_>>());
-        }
+        let mut down = self.absent(now_ms);
+        // Requests would wait for their takeover.
+        let heirs = table.streams().filter(|(primary, it)| {
+            down.contains(&primary.id) && !self.may_soon_take_over(it, now_ms)
+        });
+        down.extend(heirs.map(|(_, stream)| stream.standby.id).collect::<Vec<_>>());
         if down != self.down {
             self.down = down;
             self.news_to(|peer| peer.heartbeat.role == Role::Coordinator);

@@ -156,7 +156,7 @@ impl Lease {
         self.sent_ms = now_ms;
         self.next_ms = now_ms + if self.report.is_ending { ENDING_MS } else { HEARTBEAT_MS };
         let Identity { id, ref address, .. } = self.identity;
-        // This keeps even a leader that knows no standbys from giving it slots.
+        // A node that sweeps does not join the table.
         let is_standby = self.table.is_standby(id, address, self.report.is_standby)
             && self.report.machine.is_empty();
         vec![Action::Send(Heartbeat {
@@ -491,7 +491,7 @@ mod tests {
 
     /// Returns a table of epoch 3 in which another node owns slots, and one of epoch 4 in which this node, its standby,
     /// has taken over.
-    fn takeover(has_tenures: bool) -> [Table; 2] {
+    fn takeover() -> [Table; 2] {
         let member = |id| Member { id, address: "h:1".to_owned(), capacity: 1 };
         let mut paired = Table { epoch: 3, ..Table::default() };
         let number = paired.admit(member(NodeId([2; 20])));
@@ -507,14 +507,10 @@ mod tests {
             standby_logs: false,
         };
         paired.set_stream(number, Some(stream));
-        if has_tenures {
-            paired.begin_tenure(number, (1, false, false), 0);
-        }
+        paired.begin_tenure(number, (1, false, false), 0);
         let mut promoted = Table { epoch: 4, ..paired.clone() };
         promoted.promote(number, member(ME), 3, false);
-        if has_tenures {
-            promoted.begin_tenure(number, (5, false, false), 3);
-        }
+        promoted.begin_tenure(number, (5, false, false), 3);
         [paired, promoted]
     }
 
@@ -527,7 +523,7 @@ mod tests {
 
     #[test]
     fn a_standby_drops_its_keys_if_another_process_has_served_since_the_takeover() {
-        let [paired, promoted] = takeover(true);
+        let [paired, promoted] = takeover();
         for has_seen_takeover in [false, true] {
             let mut lease = lease();
             lease.grant(0, &grant(0, &paired));
@@ -542,19 +538,8 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_takes_over_while_the_feature_level_is_raised() {
-        let ([paired, promoted], mut lease) = (takeover(false), lease());
-        lease.grant(0, &grant(0, &paired));
-        let raised = admitted_empty(&promoted, 5);
-        for epoch in [5, 6] {
-            lease.grant(10, &grant(10, &Table { epoch, ..raised.clone() }));
-            assert_eq!(lease.duty(), Duty::Promote { stream: 3 });
-        }
-    }
-
-    #[test]
     fn keeps_no_copied_keys_of_slots_that_another_process_has_served() {
-        let ([paired, promoted], mut lease) = (takeover(true), lease());
+        let ([paired, promoted], mut lease) = (takeover(), lease());
         lease.grant(0, &grant(0, &paired));
         let mut later = Table { epoch: 5, ..promoted };
         later.take(0..100, Some(0));
@@ -569,7 +554,7 @@ mod tests {
 
     #[test]
     fn an_heir_keeps_no_copied_keys_from_before_its_member_began_empty() {
-        let ([mut paired, _], mut lease) = (takeover(true), lease());
+        let ([mut paired, _], mut lease) = (takeover(), lease());
         paired.take(0..100, Some(0));
         paired.epoch = 4;
         paired.set_primary(0..100, Some(0));

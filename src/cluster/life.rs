@@ -24,7 +24,7 @@ use super::outlook::Outlook;
 use super::rules::{LEASE_MS, MARGIN_MS, SILENT_MS};
 use deadline::{Deadline, Time};
 
-/// How long a leaving node waits for a new lease: below feature level 2, or if all coordinators end meanwhile, ...
+/// How long a leaving node waits for a new lease: if all coordinators end meanwhile, ...
 const UNLEASED_MS: u64 = 5000;
 /// ... if it has no slots, or they had ended before, though the only one may be restarting, ...
 const BRIEF_MS: u64 = 2000;
@@ -56,7 +56,6 @@ pub(crate) struct Facts {
     pub(crate) has_file: bool,
     /// The node owns slots, or has the keys of slots that are between two primaries.
     pub(crate) has_slots: bool,
-    pub(crate) parked: Parked,
     pub(crate) has_coordinators: bool,
     /// All coordinators have closed their connections while they were heard: they have ended.
     pub(crate) is_deserted: bool,
@@ -75,15 +74,6 @@ pub(crate) struct Facts {
     pub(crate) has_prepared_transactions: bool,
     /// No request, stream or background job can change the store.
     pub(crate) is_quiet: bool,
-}
-
-/// Below feature level 2, a stop of the cluster parks all slots (`parked.rs`).
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) enum Parked {
-    #[default]
-    No,
-    Unsaved,
-    Saved,
 }
 
 /// The state of the copies to other nodes.
@@ -138,17 +128,12 @@ pub(crate) enum Cause {
 pub(crate) enum Exit {
     /// Its file.
     Saved,
-    Parked,
     /// Nothing. `has_asked` is set if it has asked the leader to let it go.
-    Left {
-        has_asked: bool,
-    },
+    Left { has_asked: bool },
     /// Slots, which its standby takes over as after a failure.
     Protected,
     /// It has lost keys. Their number is `None` if they are still being counted.
-    Lost {
-        keys: Option<u64>,
-    },
+    Lost { keys: Option<u64> },
 }
 
 #[derive(Default)]
@@ -235,7 +220,7 @@ impl Life {
     /// Handles a signal, or SHUTDOWN.
     pub(crate) fn stop(&mut self, facts: &Facts) {
         self.was_deserted = facts.is_deserted;
-        if self.is_serving() || self.is_handing_over() && facts.parked != Parked::No {
+        if self.is_serving() {
             self.phase = Phase::Stopping;
         }
     }
@@ -368,9 +353,6 @@ impl Life {
 
     /// Returns how long the node waits for a lease.
     fn grace_ms(&self, lease: &Lease, facts: &Facts, has_slots: bool) -> u64 {
-        if !lease.table().has_tenures() {
-            return if has_slots { UNLEASED_MS } else { BRIEF_MS };
-        }
         match (facts.is_ending, facts.is_deserted) {
             (true, true) if self.can_seal(lease, facts) => 0,
             (true, false) if self.can_seal(lease, facts) => SAVING_MS,
@@ -487,18 +469,13 @@ impl Life {
 
     fn begin_handover(&mut self, lease: &Lease, facts: &Facts, since_ms: u64) -> Option<Command> {
         // A node that has just been admitted with its file serves in a moment.
-        if facts.parked == Parked::Unsaved
-            || facts.has_file && matches!(lease.duty(), Duty::Promote { .. })
-        {
+        if facts.has_file && matches!(lease.duty(), Duty::Promote { .. }) {
             self.phase = Phase::Leaving { since_ms };
             return None;
         }
         if facts.has_file {
             self.phase = Phase::Serving;
             return facts.is_ending.then(|| self.exit(Exit::Saved));
-        }
-        if facts.parked == Parked::Saved {
-            return Some(self.exit(Exit::Parked));
         }
         // The leader knows whether another node is about to join. If not, it lets the last one go at once.
         if !facts.has_coordinators && (lease.is_only_member() || !facts.has_slots) {
@@ -528,7 +505,7 @@ impl Life {
     ) -> Option<Command> {
         let Facts { now_ms, migration, .. } = *facts;
         // Other nodes could not take over slots while this process was paused, so that time does not count.
-        if facts.gap_ms >= LEASE_MS || lease.table().is_parked() {
+        if facts.gap_ms >= LEASE_MS {
             deadline.note_pause(facts.gap_ms);
         }
         let has_lease = facts.has_lease(lease);
@@ -630,7 +607,7 @@ impl Life {
 impl Facts {
     /// Returns whether the node can count on a leader.
     pub(crate) fn has_lease(&self, lease: &Lease) -> bool {
-        lease.fence().holds(self.now_ms) && !(self.is_deserted && lease.table().has_tenures())
+        lease.fence().holds(self.now_ms) && !self.is_deserted
     }
 
     /// Returns whether a node of a server that sends no stream is about to: a standby for it is starting, or it is a

@@ -10,7 +10,6 @@
 
 use super::migration::colocation::{self, Proposal};
 use crate::acl;
-use crate::feature::Feature;
 use crate::report::AutomaticRule;
 use crate::search::{Definition, Definitions};
 use crate::slot::Rules;
@@ -37,11 +36,6 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
-    /// Returns whether the feature level has turned a feature on.
-    pub(crate) fn supports(&self, feature: Feature) -> bool {
-        feature.is_on_at(self.level)
-    }
-
     /// Returns whether `other` lacks edits that this has, and so must not replace it.
     pub(crate) fn supersedes(&self, other: &Stamp) -> bool {
         if self.is_leased != other.is_leased {

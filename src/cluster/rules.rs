@@ -93,8 +93,6 @@ pub(super) struct Rules {
     pub(super) number: bool,
     /// A standby takes over from a restarted primary only once the lease of the last process has certainly expired.
     pub(super) outlast: bool,
-    /// A restarted primary counts as lost.
-    pub(super) reborn: bool,
     /// A primary that was replaced forgets under which epochs it held its slots.
     pub(super) depose: bool,
     /// In a switchover, the standby takes over once the primary has confirmed that it serves nothing.
@@ -142,7 +140,6 @@ impl Rules {
         sync: true,
         number: true,
         outlast: true,
-        reborn: true,
         depose: true,
         halt: true,
         back: true,

@@ -148,11 +148,6 @@ impl SlotTable {
         self.nodes.first().is_some_and(|node| node.id.is_none())
     }
 
-    /// Returns whether the slots are parked, as the cluster stops or starts.
-    pub(crate) fn is_parked(&self) -> bool {
-        self.slots.get(0).parked_for().is_some()
-    }
-
     /// Returns whether there are nodes, but none serves. They may return with what they had.
     pub(crate) fn awaits_all(&self) -> bool {
         !self.nodes.is_empty()

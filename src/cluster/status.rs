@@ -277,7 +277,7 @@ pub(crate) struct Overview {
     pub(crate) warnings: Vec<Warning>,
     #[serde(default)]
     pub(crate) feature_level: u16,
-    /// The settings in force; empty from an earlier release.
+    /// The settings in force.
     #[serde(default)]
     pub(crate) atomicity: String,
     #[serde(default)]

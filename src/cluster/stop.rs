@@ -48,7 +48,7 @@ pub(crate) struct Progress {
     pub(crate) saved_keys: u64,
     /// Why it has failed, or what a forced stop has passed over.
     pub(crate) problems: Vec<String>,
-    /// The nodes seal, as the slots are not parked.
+    /// Set from [`Phase::Saving`] on. A node of release 0.4.0 would not save its keys otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_sealing: bool,
 }
@@ -74,7 +74,7 @@ impl Progress {
 pub(crate) struct Readiness {
     /// A node has a directory for snapshots.
     pub(crate) can_save: bool,
-    /// What the next four fields are about: the number of the stop, or the table that has parked the slots.
+    /// The number of the stop that the next four fields are about.
     pub(crate) epoch: Epoch,
     pub(crate) is_saved: bool,
     pub(crate) keys: u64,
@@ -95,7 +95,6 @@ pub(crate) struct Handle {
     ordered: Notify,
     /// A client has been told that the cluster has stopped.
     is_reported: AtomicBool,
-    is_parked: AtomicBool,
     is_sealed: AtomicBool,
     /// This node has ended with all its keys in a final snapshot.
     pub(crate) has_saved: AtomicBool,
@@ -142,11 +141,7 @@ impl Handle {
     /// Returns whether a snapshot may stand for this node's contents. The fence keeps single keys from changing, but
     /// not whole databases or functions.
     pub(crate) fn is_sealed(&self) -> bool {
-        self.is_sealed.load(SeqCst) || self.is_parked.load(SeqCst)
-    }
-
-    pub(crate) fn set_parked(&self, is_parked: bool) {
-        self.is_parked.store(is_parked, SeqCst);
+        self.is_sealed.load(SeqCst)
     }
 
     pub(crate) fn set_sealed(&self, is_sealed: bool) {

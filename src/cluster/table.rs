@@ -4,6 +4,7 @@
 //! epoch are the slots with a later one ([`Table::update_since`]), and a primary that finds an unknown epoch has lost
 //! the slot in between, even if it did not notice.
 
+pub(super) mod conversion;
 pub(super) mod failover_state;
 pub(super) mod member;
 pub(super) mod placement;
@@ -241,7 +242,7 @@ impl Table {
         if update.base > table.epoch {
             return Err("the update is for a later table");
         }
-        // An earlier release leaves the cluster out.
+        // In a stored Raft log, the entries of an earlier release may leave the cluster out.
         (table.cluster, table.epoch) = (update.cluster.or(self.cluster), update.epoch);
         (table.members, table.losses) = (update.members.clone(), update.losses.clone());
         table.failover_state.clone_from(&update.standbys);

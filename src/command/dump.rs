@@ -5,7 +5,6 @@ use super::export::stream_format;
 use super::keys::{is_replaced, notify_replaced};
 use super::options::{imported_form, int, key};
 use super::row::Context;
-use super::types::extensions::check_level;
 use super::types::hashes::listpack_max;
 use super::types::sets::intset_max;
 use super::types::zsets;
@@ -140,7 +139,6 @@ pub(super) fn restore(
             Error::from(format!("ERR the payload has what Larder does not support: {what}"))
         }
     })?;
-    check_level(cx, value.value())?;
     let value = with_shifted_fields(value.value(), -stepped_ms()).unwrap_or(value);
     if expires_at > 0 && expires_at <= cx.now() {
         if cx.keyspace.remove(key) {

@@ -97,7 +97,7 @@ impl Export {
                 dialect.streams =
                     words.next().and_then(StreamFormat::named).ok_or(Error::SYNTAX)?;
             } else if word.eq_ignore_ascii_case(b"FEED") && server.store.is_some() {
-                // A coordinator names the format of streams only if it has one, as earlier releases do not know that.
+                // A coordinator names the format of streams only if it has one.
                 (framing, dialect.streams) = (Framing::Feed, StreamFormat::Refuse);
             } else if word.eq_ignore_ascii_case(b"MOMENT") && framing == Framing::Feed {
                 has_moment = true;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 /// Marks databases as flushed or swapped, so that their keys are copied again. Does so at the beginning and again when
-/// dropped, as keys may be copied in between. Refused while the slots are parked: a snapshot would undo it.
+/// dropped, as keys may be copied in between. Refused while the node is sealed: a snapshot would undo it.
 pub(super) struct Flushing {
     cluster: Arc<ClusterHandle>,
     databases: DbSet,

@@ -36,7 +36,7 @@ impl Numbered {
         let is_single_key = row.keys.is_one() && row.lock == Lock::Keys;
         // The node starts the last two runners, so the connection has nothing to do for them.
         let is_plain = matches!(row.runner, Runner::Handler | Runner::TxnStep | Runner::Apply)
-            && row.flags & (flag::BARRIER | flag::PROTECTED | flag::EXTENSION) == 0;
+            && row.flags & (flag::BARRIER | flag::PROTECTED) == 0;
         Numbered { id, row, full_name, is_single_key, is_plain }
     }
 

@@ -18,8 +18,8 @@ pub(crate) struct Row {
 pub(crate) enum Trait {
     /// All members must have the same value, so only the metadata of a cluster sets it.
     Uniform,
-    /// A rule for exempt keys, which would protect nothing if only some members had it. So a coordinator's flag adds to the cluster's rules, from
-    /// [`Feature::Exemptions`](crate::feature::Feature::Exemptions) on. A node outside a cluster has its own value.
+    /// A rule for exempt keys, which would protect nothing if only some members had it. So a coordinator's flag adds to the cluster's rules.
+    /// A node outside a cluster has its own value.
     Exempts,
     /// Only a node knows whether it can be set, since it needs a directory.
     NeedsDisk,

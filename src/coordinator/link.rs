@@ -553,8 +553,7 @@ impl Link {
         // While the whole cluster stops or starts, its status names the missing nodes.
         let server = &self.control.server;
         let is_expected = server.cluster_handle().is_some_and(|cluster| {
-            cluster.routes.borrow().is_parked()
-                || cluster.stop.phase().is_some_and(|it| it >= Phase::Saving && it != Phase::Failed)
+            cluster.stop.phase().is_some_and(|it| it >= Phase::Saving && it != Phase::Failed)
                 || server.now_us() / 1_000_000 <= server.started_unix + 1
         });
         if !is_expected && !std::mem::replace(complained, true) && self.speaks() {

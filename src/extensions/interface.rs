@@ -1,7 +1,6 @@
 //! What a type of values supplies, so that its values can be stored, copied, saved and freed.
 
 use crate::collections::Relocate;
-use crate::feature::Feature;
 use std::any::Any;
 use std::borrow::Cow;
 
@@ -22,8 +21,6 @@ pub(crate) struct ExtensionType {
     pub(crate) prefix: &'static str,
     /// The ACL category of its commands, which is also their group in the help.
     pub(crate) category: &'static str,
-    /// The feature that a cluster needs. A member of an earlier release could not read the values.
-    pub(crate) feature: Feature,
     /// The version of the fields that [`Extension::save`] writes.
     pub(crate) rdb_version: u16,
     /// Reads a value from the untrusted fields of an RDB file, which have the given version.

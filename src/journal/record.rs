@@ -10,7 +10,7 @@
 //! 7 edit     key deadline time count text*  a command for a key that exists, and the deadline afterwards
 //! 8 flush    database                       255 for all
 //! 9 swap     database database
-//! 10 use     key counter                    the key was read; only from feature level 4 on
+//! 10 use     key counter                    the key was read
 //! ```
 //!
 //! A database is a byte, and a key is a database and a text. Numbers are LEB128, and a text follows its length. Times are

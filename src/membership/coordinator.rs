@@ -385,8 +385,7 @@ impl<N: Connections> Driver<N> {
                     self.act(actions);
                 }
                 if self.follower.closed(now_ms(), id) {
-                    let is_expected =
-                        self.follower.table().is_parked() || self.stop.next_ms.is_some();
+                    let is_expected = self.stop.next_ms.is_some();
                     if !is_expected && self.follower.table().is_protected(id) {
                         tracing::warn!(node = %id, "the connection of a node is closed: requests for its keys wait for its standby");
                     } else if !is_expected {

@@ -337,6 +337,24 @@ pub(crate) fn stored_metadata(directory: &Path) -> Result<Option<Metadata>> {
     format::read(&directory.join(METADATA), "create its search indexes again with FT.CREATE")
 }
 
+/// Returns the cluster and the known coordinators of a member that has run below a feature level, and changes no file.
+/// A damaged file is left to the start of the member, which reports it.
+pub(super) fn cluster_below(
+    directory: &Path,
+    level: u16,
+) -> Option<(Option<ClusterId>, Vec<String>)> {
+    fn read<T: DeserializeOwned>(path: PathBuf) -> Option<T> {
+        format::read(&path, "").ok()?
+    }
+    read::<Incarnation>(directory.join(INCARNATION))?;
+    if stored_metadata(directory).ok()?.unwrap_or_default().stamp.level >= level {
+        return None;
+    }
+    let joined = read::<Belonging>(directory.join(CLUSTER)).and_then(|it| it.cluster);
+    let cluster = joined.or_else(|| read::<Table>(directory.join(TABLE))?.cluster);
+    Some((cluster, read(directory.join(COORDINATORS)).unwrap_or_default()))
+}
+
 /// Returns the number of an incarnation that is not stored: the time in milliseconds since 1970.
 pub(super) fn incarnation_now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_millis() as u64).max(1)

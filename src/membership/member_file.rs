@@ -1,4 +1,4 @@
-//! The file that a node whose table has tenures begins or ends with: a snapshot or a log, whose note says whose keys it has
+//! The file that a node begins or ends with: a snapshot or a log, whose note says whose keys it has
 //! and all else that a standby inherits. One piece of work on it runs at a time.
 
 use crate::cluster::failover::tenures::{KEPT, Provenance, SERVED, Source};
@@ -11,7 +11,7 @@ use crate::server::Server;
 use crate::state::NodeHandle;
 use crate::state::durability::replication::Kind;
 use crate::task::spawn_blocking;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -81,11 +81,19 @@ impl MemberFile {
     /// Looks for the file of an earlier process.
     ///
     /// # Errors
-    /// There is one, but it is damaged; or the log cannot be written.
+    /// There is one, but it is damaged or not that of a member; or the log cannot be written.
     pub(super) fn open(node: NodeHandle) -> Result<Self> {
         let directory =
             node.saves.directory().filter(|_| persistence::pending_for(&node).is_none());
         let found = directory.map(persistence::find).transpose()?.flatten();
+        if let (Some(directory), None) = (directory, &found) {
+            ensure!(
+                persistence::inspect_final(directory)?.is_none(),
+                "the final snapshot in {} is not from a node of a cluster: move it away, and load it with \
+                 `larder import`",
+                directory.display()
+            );
+        }
         if node.saves.has_place() {
             persistence::begin_member(&node, found.is_some())?;
         }
@@ -140,7 +148,10 @@ impl MemberFile {
         let (keys, runtime) = (self.keys.clone(), Handle::current());
         self.begin(Work::Save, move |node| {
             await_flushes(&node.server);
-            count_keys(node, &slots, &keys);
+            keys.store(
+                node.store.lock_none(0, node.server.now_us() / 1000).keys_of(&slots),
+                SeqCst,
+            );
             node.replication.file_notes.freeze(provenance);
             persistence::save_with_notes(node, &runtime)
         });
@@ -205,12 +216,8 @@ fn apply_notes(node: &NodeHandle, frames: &[u8]) -> Result<(), Damaged> {
 }
 
 /// Waits for flushes and swaps, which no fence does.
-pub(super) fn await_flushes(server: &Server) {
+fn await_flushes(server: &Server) {
     while server.member().is_some_and(|cluster| cluster.stop.flushes.load(SeqCst) > 0) {
         std::thread::sleep(Duration::from_millis(1));
     }
-}
-
-pub(super) fn count_keys(node: &NodeHandle, slots: &SlotSet, keys: &AtomicU64) {
-    keys.store(node.store.lock_none(0, node.server.now_us() / 1000).keys_of(slots), SeqCst);
 }

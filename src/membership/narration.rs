@@ -181,9 +181,9 @@ impl Narrator {
             let slots = self.table.owned_by(*number).map(|(run, _)| run.len()).sum::<usize>();
             tracing::info!(node = %id, address, slots, epoch, "a node has left the cluster");
         }
-        if self.table.is_parked() {
+        if self.table.needs_conversion() {
             self.table = table;
-            return tracing::info!(epoch, "the nodes have their slots again");
+            return tracing::info!(epoch, "converted the slot table of an earlier release");
         }
         let primary = |table: &Table, slot| table.primary(slot).map(|member| member.id);
         let mut is_whole = !table.members.is_empty();

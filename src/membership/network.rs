@@ -241,6 +241,12 @@ impl Network {
         self.is_from_memory = true;
     }
 
+    /// Accepts the connections of the members of a cluster at once, or those of all members if its id is unknown.
+    pub(super) fn accept_members_of(&mut self, cluster: Option<ClusterId>) {
+        self.affiliation.set(cluster.map_or(Affiliation::Free, Affiliation::In));
+        self.alone_at = None;
+    }
+
     fn seat(&self, seed: &Seed) -> Occupant {
         seed.seat(|address| {
             Some(*self.contacts.iter().find(|(_, it)| it.dialled.contains(address))?.0)

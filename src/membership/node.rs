@@ -17,7 +17,6 @@ use super::member_file::MemberFile;
 use super::metadata::replica::{Replica, Taken};
 use super::network::Network;
 use super::network::connections::{Connections, Event};
-use super::parking::Parking;
 use super::service::{
     LeaseTimeout, notify_clients, profile, publish_service, publish_versions, warn_of_default,
 };
@@ -29,8 +28,7 @@ use crate::cluster::{
     ClusterHandle, Epoch, Fence, Grant, Identity, Lease, Monitor, NodeAction, NodeId, Order,
     SILENT_MS, SlotSet, Transfers, capacity, now_ms,
 };
-use crate::config::{LOG_NEEDS_LEVEL, Setting};
-use crate::feature::Feature;
+use crate::config::Setting;
 use crate::migration::transfer::copier::Copier;
 use crate::migration::transfer::removal::remove_keys;
 use crate::migration::transfer::{self, among};
@@ -107,7 +105,6 @@ pub(super) struct Driver {
     hidden: SlotSet,
     life: Life,
     pairing: Pairing,
-    parking: Parking,
     file: MemberFile,
     disk: DiskHealth,
     surplus: Surplus,
@@ -127,11 +124,11 @@ impl Driver {
         cluster: Arc<ClusterHandle>,
         orders: Receiver<Order>,
         data: Option<DataDir>,
-        files: Option<(Parking, MemberFile)>,
+        file: Option<MemberFile>,
         replica: Replica,
     ) -> Option<Self> {
         let (node, published) = (server.node_handle()?, cluster.fences.as_ref()?.current());
-        let (parking, file) = files?;
+        let file = file?;
         inheritance::register(&node);
         let copier = Copier::new(node.clone(), cluster.clone());
         let mut lease =
@@ -182,7 +179,6 @@ impl Driver {
             sweep: None,
             is_sweep_urgent: Arc::default(),
             hidden: SlotSet::default(),
-            parking,
             recovery: Recovery::default(),
             colocation: Colocation::default(),
             last_ms: now_ms(),
@@ -237,10 +233,6 @@ impl Driver {
                 }
                 _ = cluster.next_errand() => {
                     let actions = self.lease.switch_over(now_ms());
-                    self.act(actions);
-                }
-                () = self.parking.changed() => {
-                    let actions = self.lease.news(now_ms(), 0);
                     self.act(actions);
                 }
                 () = self.enrolment.stored() => {
@@ -370,7 +362,6 @@ impl Driver {
             self.copier.abandon(self.remaining_slots());
             self.steps.retain(|step| !matches!(step, Step::HandOver(_)));
         }
-        self.check_level();
         self.follow_duty();
         self.network.belong(self.lease.table().cluster);
         prolong(now, &self.published, &self.steps, self.lease.fence());
@@ -381,18 +372,6 @@ impl Driver {
     fn has_imported(&self, fence: &Fence) -> bool {
         let gained = fence.slots().without(self.published.slots()).without(&self.resting);
         !gained.is_empty() && self.node.store.lock_none(0, 0).keys_of(&gained) > 0
-    }
-
-    /// Ends a node whose log could never be loaded.
-    fn check_level(&self) {
-        let (server, table) = (&self.server, self.lease.table());
-        let is_old = table.epoch > 0
-            && !table.has_tenures()
-            && !server.metadata.supports(Feature::AppendOnlyFiles);
-        if is_old && server.config.number_of(Setting::Appendonly) != 0 && !server.has_failed() {
-            tracing::error!("--appendonly: {LOG_NEEDS_LEVEL}");
-            server.fail();
-        }
     }
 
     fn execute_order(&mut self, order: Order) {
@@ -418,13 +397,6 @@ impl Driver {
                 // An earlier action has sealed the node.
                 _ if self.life.is_sealed() && !matches!(action, NodeAction::Send(_)) => {}
                 NodeAction::Send(mut heartbeat) => {
-                    if self.parking.is_loading() {
-                        // The leader waits for this node until it confirms the table.
-                        heartbeat.epoch = 0;
-                    } else if self.recovery.delays_fence && self.lease.table().is_parked() {
-                        // No other node gets parked slots, and a dead party is removed only after they are given back.
-                        heartbeat.epoch = self.lease.table().epoch;
-                    }
                     // CONFIG SET may just have changed it.
                     heartbeat.capacity = self.surplus.capacity(&self.node);
                     let mut profile = profile(&self.node, self.transfers.clone());
@@ -445,14 +417,11 @@ impl Driver {
                 }
                 NodeAction::Copy(moves) => self.steps.push_back(Step::Copy(moves)),
                 NodeAction::HandOver(taken) => {
-                    self.parking.note_taken(self.lease.table());
                     self.steps.extend([Step::Replicate, Step::HandOver(taken)]);
                 }
                 NodeAction::Settle(epoch, runs) => {
                     self.steps.extend([Step::Replicate, Step::Settle(epoch, runs)]);
                 }
-                // It began to leave just as its slots were parked.
-                NodeAction::Left if self.lease.table().is_parked() => {}
                 NodeAction::Left => self.life.release(now_ms()),
             }
         }
@@ -479,9 +448,8 @@ impl Driver {
             }
             return self.hide();
         }
-        self.parking.advance(self.lease.table());
         self.advance_pairing();
-        if self.parking.is_loading() || self.pairing.is_taking_over(&self.node) {
+        if self.pairing.is_taking_over(&self.node) {
             return self.hide();
         }
         while let Some(step) = self.steps.front() {
@@ -512,19 +480,13 @@ impl Driver {
                 // The keys have been counted as lost.
                 Step::Copy(_) | Step::HandOver(_) if self.life.has_given_up() => {}
                 Step::Copy(moves) => self.copier.set_moves(moves, self.lease.table()),
-                Step::HandOver(taken) if self.parking.is_for(taken) => {
-                    self.dirty = self.dirty.without(&self.parking.keep(taken));
-                    self.parking.advance(self.lease.table());
-                }
                 Step::HandOver(taken)
                     if !self.copier.is_handing_over()
                         && self.recovery.forfeits(taken, self.lease.table()) => {}
                 Step::HandOver(taken) => {
                     self.copier.follow_table(taken, self.lease.table());
                     self.copier.give_up_lost(self.lease.table());
-                    if self.lease.table().has_tenures() {
-                        self.copier.withhold(&self.down, || self.node.ledger.pinned(false));
-                    }
+                    self.copier.withhold(&self.down, || self.node.ledger.pinned(false));
                     if self.copier.hand_over(taken, now) {
                         break;
                     }

@@ -36,7 +36,7 @@ pub(super) struct SentRequest {
     pub(super) request: Request,
 }
 
-/// What a heartbeat says about metadata. The default stands for a release that knows none.
+/// What a heartbeat says about metadata.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Holding {

@@ -257,7 +257,7 @@ impl Transfer {
 
     /// Enables this node's keyspace notifications at the next primary, unless that has some of its own. Applications
     /// enable them once, by CONFIG SET, and their subscribers would miss the events of nodes that have started since.
-    /// The cluster does not store it at feature level 0, or if cluster-aware clients set it at each node.
+    /// The cluster does not store it if cluster-aware clients set it at each node.
     async fn pass_on_events(&self, target: &mut Target) -> Result<()> {
         const NAME: &str = "notify-keyspace-events";
         let own = Classes::from_bits(self.server.config.number_of(Setting::NotifyKeyspaceEvents));

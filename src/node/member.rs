@@ -409,7 +409,7 @@ impl Member {
                 let (host, port) = primary.host_and_port();
                 Error::from(format!("MOVED {slot} {host}:{port}"))
             }
-            None if view.table.members.is_empty() || view.table.is_parked() => Error::CLUSTER_DOWN,
+            None if view.table.members.is_empty() => Error::CLUSTER_DOWN,
             _ => slot_is_moving(slot),
         }
     }

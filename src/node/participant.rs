@@ -159,11 +159,11 @@ impl Node {
                     return Ok(());
                 }
             }
-            Verb::Probe { db, kind, key } | Verb::Count { db, kind, key } => {
+            Verb::Count { db, kind, key } => {
                 // `work` refuses a branch without locks. The coordinator cannot tell an aborted wait from a granted
                 // lock, and would otherwise answer its client from a key that another transaction has locked.
                 let stock = ledger.work(id, |_| self.stock(call.now, (db, key), kind))?;
-                stock.reply(matches!(verb, Verb::Count { .. }), reply);
+                stock.reply(reply);
                 return Ok(());
             }
             Verb::Add { replying, mode, member, events } => {

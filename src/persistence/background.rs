@@ -77,7 +77,7 @@ fn is_due(node: &NodeHandle, elapsed: Duration) -> bool {
     let least = match numbers.is_empty() {
         // Writes may be refused until a save succeeds, so no rule would ever ask for it.
         false if node.log.has_save_failed() || node.saves.is_flush_unsaved() => Some(0),
-        false if node.saves.is_outdated.load(Relaxed) && node.replication.has_tenures() => Some(1),
+        false if node.saves.is_outdated.load(Relaxed) && node.server.member().is_some() => Some(1),
         _ => least,
     };
     least.is_some_and(|least| node.server.unsaved_changes(&node.store.lock_none(0, 0)) >= least)
@@ -87,7 +87,7 @@ fn is_due(node: &NodeHandle, elapsed: Duration) -> bool {
 
 /// Returns whether the keys in the store are worth a file.
 fn has_keys(node: &NodeHandle) -> bool {
-    !node.replication.has_tenures() || node.replication.file_notes.view().provenance.is_some()
+    node.server.member().is_none() || node.replication.file_notes.view().provenance.is_some()
 }
 
 /// Returns whether slots are on their way to this node, or between two primaries. Their keys may be in no node's snapshot.
@@ -126,11 +126,8 @@ fn save_latest(node: &NodeHandle) -> Result<Saved> {
         return manual::save(node, path, &check);
     }
     node.saves.is_outdated.store(false, Relaxed);
-    let content = if node.replication.has_tenures() {
-        Content::WithNotes
-    } else {
-        Content::Slots(&slots, &[])
-    };
+    let content =
+        if node.server.member().is_some() { Content::WithNotes } else { Content::Slots(&slots) };
     let (_, saved) = save(node, LATEST, content, &check)?;
     if node.log.outflow().is_none() && node.log.is_left_over.swap(false, Relaxed) {
         match node.server.member() {

@@ -16,7 +16,7 @@ pub(super) fn save(node: &NodeHandle, path: &Path, check: Check<'_>) -> Result<S
     let save = || {
         let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
         let draft = Draft::create(temporary, path.to_owned())?;
-        let written = write_file(node, &draft.file, Content::Slots(&SlotSet::all(), &[]), check)?;
+        let written = write_file(node, &draft.file, Content::Slots(&SlotSet::all()), check)?;
         draft.commit()?;
         anyhow::Ok(written)
     };

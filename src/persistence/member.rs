@@ -1,10 +1,10 @@
-//! The files of a member whose table has tenures: which of them it offers to the cluster, and what becomes of the others.
+//! The files of a member: which of them it offers to the cluster, and what becomes of the others.
 
 use super::directory::{self, FINAL, LATEST, LOG};
 use super::inspect::{Inspected, inspect, verify};
 use super::note::Note;
 use super::save::{Content, save};
-use super::{consume_final, has_final, kept, load, log, write_final};
+use super::{claim, consume_final, has_final, kept, load, log, write_final};
 use crate::cluster::failover::tenures::Source;
 use crate::config::file::named_snapshot;
 use crate::state::NodeHandle;
@@ -43,8 +43,8 @@ pub(crate) fn find(directory: &Path) -> Result<Option<Found>> {
         }
     }
     if has_final(directory)? && Note::read(&files[0].summary.note).is_none() {
-        // Its slots are parked.
-        return Ok(None);
+        let file = files.swap_remove(0);
+        return Ok(claim::convert(&file.summary.note).map(|note| Found { file, note }));
     }
     files.extend(inspect(&directory.join(LATEST)).ok());
     let newest = files.into_iter().filter_map(Found::of).max_by_key(|Found { file, note }| {

@@ -1,4 +1,4 @@
-//! The note in the file of a member whose table has tenures: `tenure `, the provenance as a line of JSON, and the frames of
+//! The note in the file of a member: `tenure `, the provenance as a line of JSON, and the frames of
 //! what a standby inherits. A log has it in pieces, so that a round repeats only those that have changed.
 
 use crate::cluster::failover::pairs::HeldSlots;

@@ -37,7 +37,7 @@ pub(crate) type Take<'a> = &'a mut dyn FnMut(Record, u64) -> Result<()>;
 /// Makes the keys of a node durable.
 fn keep(node: &NodeHandle) -> Result<()> {
     if node.server.member().is_none() {
-        return save(node, FINAL, Content::Slots(&SlotSet::all(), &[]), &|| Ok(())).map(drop);
+        return save(node, FINAL, Content::Slots(&SlotSet::all()), &|| Ok(())).map(drop);
     }
     let has_log = node.log.outflow().is_some();
     let is_synced = has_log && tokio::runtime::Handle::current().block_on(node.log.sync());

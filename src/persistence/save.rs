@@ -27,8 +27,8 @@ pub(super) type Check<'a> = &'a dyn Fn() -> Result<()>;
 /// What a snapshot has.
 #[derive(Clone, Copy)]
 pub(super) enum Content<'a> {
-    /// The keys of some slots, with a note.
-    Slots(&'a SlotSet, &'a [u8]),
+    /// The keys of some slots, without a note.
+    Slots(&'a SlotSet),
     /// All keys of a member, with its file notes.
     WithNotes,
 }
@@ -96,7 +96,7 @@ pub(super) fn write_file(
 ) -> Result<(Summary, Saved)> {
     let out = BufWriter::with_capacity(BUFFER_BYTES, file);
     let mut writer = Writer::new(out, node.server.config.is_yes(Setting::Compression))?;
-    let slots = if let Content::Slots(slots, _) = content { slots.clone() } else { SlotSet::all() };
+    let slots = if let Content::Slots(slots) = content { slots.clone() } else { SlotSet::all() };
     let store = &node.store;
     let now = || node.server.now_us() / 1000;
     let check = || {
@@ -117,7 +117,7 @@ pub(super) fn write_file(
     let view = reader.end_with(|| node.replication.file_notes.view());
     drop(copied);
     let note = match content {
-        Content::Slots(_, note) => note.to_vec(),
+        Content::Slots(_) => Vec::new(),
         Content::WithNotes => {
             note::join(&note::pieces(&node.server, &view, Source::Snapshot).context(NO_KEYS)?)
         }

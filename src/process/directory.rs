@@ -19,6 +19,7 @@ use anyhow::{Context, Result, bail};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 const KEY_FILE: &str = "cluster.key";
@@ -123,14 +124,27 @@ fn node_directories(plan: &Plan, root: &str) -> Vec<PathBuf> {
     names.map(|name| Path::new(root).join(name)).filter(|path| path.exists()).collect()
 }
 
+/// Returns where a server keeps the key that it has made.
+fn own_key_file(plan: &Plan) -> Option<String> {
+    let directory = plan.snapshot_dir.as_ref().filter(|_| plan.preset == Preset::Server)?;
+    Some(format!("{directory}/{KEY_FILE}"))
+}
+
+/// Reads the cluster key, unless the process has to make one. The file is read only once, as it may be a pipe.
+pub(super) fn read_key(plan: &Plan) -> Result<Option<ClusterKey>> {
+    static READ: OnceLock<ClusterKey> = OnceLock::new();
+    let own = || own_key_file(plan).filter(|it| Path::new(it).exists());
+    if let (None, Some(path)) = (READ.get(), plan.key_file.clone().or_else(own)) {
+        let key = ClusterKey::read(&path)?;
+        READ.get_or_init(|| key);
+    }
+    Ok(READ.get().cloned())
+}
+
 /// Returns the cluster key. A server that is given none makes one, and keeps it for machines that join later.
 fn key(plan: &Plan) -> Result<ClusterKey> {
-    let directory = plan.snapshot_dir.as_ref().filter(|_| plan.preset == Preset::Server);
-    let stored = directory.map(|directory| format!("{directory}/{KEY_FILE}"));
-    if let Some(path) =
-        plan.key_file.as_ref().or(stored.as_ref().filter(|it| Path::new(it).exists()))
-    {
-        return ClusterKey::read(path);
+    if let Some(key) = read_key(plan)? {
+        return Ok(key);
     }
     if !plan.join.is_empty() {
         bail!(Misuse(
@@ -140,7 +154,7 @@ fn key(plan: &Plan) -> Result<ClusterKey> {
         ));
     }
     let key = ClusterKey::generate()?;
-    if let Some((directory, path)) = directory.zip(stored) {
+    if let Some((directory, path)) = plan.snapshot_dir.as_ref().zip(own_key_file(plan)) {
         let store = || {
             create_directory(directory.as_ref(), 0o700)?;
             let mut draft = Draft::create(format!("{path}.new").into(), path.clone().into())?;

@@ -1,18 +1,18 @@
 //! Makes a member part of its cluster: gives it an identity and an address, and decides whether it is the leader.
 
-use super::directory::{Stored, open_data};
+use super::directory::{Stored, open_data, read_key};
 use super::layout::CONTROL_PORT_OFFSET;
 use super::options::{Options, Preset};
-use super::plan::{self, Announced, Control, Plan};
+use super::plan::{self, Announced, Control, Plan, Requests};
 use crate::cluster::status::machines::Card;
 use crate::cluster::{ClusterHandle, Order, Secret};
 use crate::config::{Misuse, Setting, port_of};
 use crate::logging::detail;
-use crate::membership::{DataDir, Kind, Member, Settings};
+use crate::membership::{self, DataDir, Kind, Member, Settings};
 use crate::net::reachable;
 use crate::server::{Role, Running, Server};
 use anyhow::{Context, Result, bail};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::mpsc::Receiver;
@@ -90,6 +90,30 @@ impl Membership {
         }
         Ok(control)
     }
+}
+
+/// Refuses a cluster that is running below the lowest feature level, before the process changes any file.
+pub(super) fn check_level(plan: &Plan) -> Result<()> {
+    let main = plan.members.iter().find(|member| member.number == 0);
+    let (Some(main), Some(directory)) = (main, &plan.data_dir) else { return Ok(()) };
+    let control = match (&main.control, &main.requests) {
+        (Control::At(control), _) => Some(*control),
+        (control, Requests::OfClients { addr, tls_port }) => {
+            let addr = addr.to_socket_addrs().ok().and_then(|mut found| found.next());
+            addr.and_then(|addr| {
+                let port = if addr.port() == 0 { *tls_port } else { addr.port() };
+                let control = if port == 0 { &Control::Anywhere } else { control };
+                control_addr(control, SocketAddr::new(addr.ip(), port)).ok()
+            })
+        }
+        (_, Requests::OfMembers(_)) => None,
+    };
+    // The start of the member reports an address that cannot be used.
+    let Some(control) = control else { return Ok(()) };
+    let kind = if main.role == Role::Node { Kind::Node } else { Kind::Coordinator };
+    membership::check_level(directory.as_ref(), (kind, control), plan.join.clone(), || {
+        read_key(plan)
+    })
 }
 
 /// Returns what a member is to the others, according to its flags and its data directory.

@@ -8,7 +8,6 @@ use crate::cluster::metadata::Edit;
 use crate::command::check_features;
 use crate::config::file::FILE;
 use crate::config::{Given, PARAMS, Param, Precedence, Refused, Setting, find};
-use crate::feature::Feature;
 use crate::resp::ErrorCode;
 use crate::server::{Role, Server};
 use anyhow::Result;
@@ -52,7 +51,7 @@ pub(super) async fn submit(main: Arc<Server>) {
         sleep(CHECK_INTERVAL).await;
     }
     let (stored, mut refused) = (metadata.current(), Refused::default());
-    if main.role == Role::Coordinator && metadata.supports(Feature::Metadata) {
+    if main.role == Role::Coordinator {
         if stored.users.is_some() {
             let changes = precedence.user_changes(&stored.users_text());
             if !changes.is_empty() {

@@ -51,12 +51,9 @@ pub(super) async fn announce(plan: &Plan, running: &Running) {
         }
         let is_whole_cluster =
             plan.preset == Preset::Up || plan.preset == Preset::Server && plan.join.is_empty();
-        for feature in uniform::FEATURES {
-            let flags = crate::task::spawn(uniform::submit(main.clone(), feature));
-            // Otherwise the flags wait for `larder cluster upgrade`, which needs a server that is ready.
-            if is_whole_cluster && main.metadata.supports(feature) {
-                drop(flags.await);
-            }
+        let flags = crate::task::spawn(uniform::submit(main.clone()));
+        if is_whole_cluster {
+            drop(flags.await);
         }
     }
     main.process.end_loading();

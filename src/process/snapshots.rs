@@ -7,7 +7,6 @@ use crate::config::file::opens_directory_on_demand;
 use crate::config::{Config, Misuse, Setting};
 use crate::persistence;
 use crate::server::{Running, Server};
-use crate::slot::SlotSet;
 use crate::state::{AtStop, NodeHandle};
 use anyhow::{Result, bail};
 use std::path::{Path, PathBuf};
@@ -128,7 +127,7 @@ pub(super) fn stop(running: Running, process: AtStop) -> bool {
     let saves = !persistence::finish_log(&node) && saves;
     let save = || match server.member() {
         Some(_) => persistence::save_stranded(&node),
-        None => persistence::save_final(&node, SlotSet::all(), &[]).map(drop),
+        None => persistence::save_final(&node).map(drop),
     };
     if saves && let Err(error) = save() {
         tracing::error!("{error:#}; there is no final snapshot");

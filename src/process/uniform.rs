@@ -3,7 +3,6 @@
 use super::options::Options;
 use crate::cluster::metadata::Edit;
 use crate::config::{Misuse, PARAMS, Trait, find};
-use crate::feature::Feature;
 use crate::resp::ErrorCode;
 use crate::server::{Role, Server};
 use anyhow::{Result, bail};
@@ -39,29 +38,15 @@ pub(super) fn read(server: &Server, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The features that flags may have to wait for.
-pub(super) const FEATURES: [Feature; 2] = [Feature::Metadata, Feature::Exemptions];
-
-/// Asks an existing cluster to adopt the flags that need this feature, once it can.
-pub(super) async fn submit(server: Arc<Server>, feature: Feature) {
+/// Asks an existing cluster to adopt the flags, once it can.
+pub(super) async fn submit(server: Arc<Server>) {
     let Some(cluster) = server.cluster_handle() else { return };
     let (metadata, mut flags) = (&server.metadata, server.metadata.flags.lock().clone());
     let exempts = |name: &str| find(name.as_bytes()).is_some_and(|it| it.has(Trait::Exempts));
-    flags.retain(|(name, _)| exempts(name) == (feature == Feature::Exemptions));
+    // The rules for exempt keys do not wait for a node that is down, since such keys would be evicted meanwhile.
+    flags.sort_by_key(|(name, _)| !exempts(name));
     for (name, value) in flags {
-        let is_starting = || {
-            let view = cluster.view();
-            // Keys would be evicted for as long as a node is down.
-            view.table.is_parked() || !view.down.is_empty() && !exempts(&name)
-        };
-        let mut is_silent = exempts(&name) && !value.is_empty();
-        while !metadata.was_granted() || !metadata.supports(feature) || is_starting() {
-            if is_silent && metadata.supports(Feature::Metadata) && !metadata.supports(feature) {
-                tracing::warn!(
-                    "until `larder cluster upgrade`, --{name} holds only on servers with that flag"
-                );
-                is_silent = false;
-            }
+        while !metadata.was_granted() || !exempts(&name) && !cluster.view().down.is_empty() {
             sleep(CHECK_INTERVAL).await;
         }
         let is_included = |stored: &str| {

@@ -15,11 +15,10 @@ pub(crate) use backlog::Retained;
 
 use super::pace::Pace;
 use crate::cluster::{ELECTION_MAX_MS, Member};
-use crate::feature::Feature;
 use crate::journal::{Reader, frame};
 use crate::slot::SlotSet;
+use crate::state::NodeHandle;
 use crate::state::durability::replication::{Keeper, Kind, Outflow, Phase, Verdict, next_position};
-use crate::state::{NodeHandle, Server};
 use crate::stats::now_us;
 use crate::store::{Hold, Store};
 use anyhow::{Result, bail};
@@ -295,15 +294,12 @@ impl Task {
     /// Sends what has changed.
     async fn begin_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
-        let Server { metadata, channels, .. } = &*self.node.server;
-        backlog.journal.record_uses(metadata.supports(Feature::RecordedUses));
+        backlog.journal.record_uses(true);
         let (round, mut notes, position) = backlog.journal.cut(|| {
             self.outflow.cut().map(|(round, mut notes)| {
                 self.node.completions.end_round(&mut notes);
-                if metadata.supports(Feature::MessageBacklogs) {
-                    let note = |note: &[u8]| frame::note(&mut notes, Kind::Messages as u8, note);
-                    channels.end_round(&self.outflow.rounds, note);
-                }
+                let note = |note: &[u8]| frame::note(&mut notes, Kind::Messages as u8, note);
+                self.node.server.channels.end_round(&self.outflow.rounds, note);
                 (round, notes, next_position())
             })
         })?;
@@ -311,7 +307,7 @@ impl Task {
             // The round has a part of a script. An error would revoke the standby, which must take over instead.
             std::future::pending::<()>().await;
         }
-        if self.outflow.rounds.changed() >= round && self.node.replication.has_tenures() {
+        if self.outflow.rounds.changed() >= round {
             frame::note(&mut notes, Kind::Position as u8, &position.to_le_bytes());
         }
         let end = |out: &mut Vec<u8>| {

@@ -62,8 +62,7 @@ impl Form {
 
     /// Returns the sections that a coordinator requests from its nodes for a report in this form; empty for all.
     pub(crate) fn of_nodes(&self) -> Vec<&'static str> {
-        // Nodes of an earlier release refuse the names of these sections.
-        if self.wants(&["transactions", "leases", "compression", "indexes", "exempt", "disk"]) {
+        if self.sections.is_empty() {
             return Vec::new();
         }
         let wanted = |name: &&str| self.sections.contains(name) && !NOT_OF_NODES.contains(name);

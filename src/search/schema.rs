@@ -19,8 +19,6 @@ pub(crate) struct Schema {
     pub(super) score: f64,
     pub(super) stop_words: StopWords,
     pub(super) fields: Vec<Field>,
-    /// The definition is valid only with [`OptionOrder::Redis`].
-    pub(crate) has_fields_like_options: bool,
 }
 
 /// Where the options of a field may stand, and so whether a word is an option or the name of the next field.
@@ -96,7 +94,6 @@ impl Schema {
             score: 1.0,
             stop_words: default_stop_words(),
             fields: Vec::new(),
-            has_fields_like_options: order == OptionOrder::Redis,
         };
         while let Some(option) = words.keyword().filter(|it| it != "SCHEMA") {
             match option.as_str() {

@@ -12,7 +12,6 @@ use crate::command::Action;
 use crate::command::{self, Command, Copies, Found, Route, Runner, find, flag, renames, with_node};
 use crate::config::{BULK_BYTES_MAX, DebugAccess, Setting};
 use crate::resp::{Args, Error, Limits, Reply};
-use crate::spec::extension_of;
 use crate::stats::{Timestamp, WorkerStats};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -560,11 +559,6 @@ fn refusal(call: &Call<'_>, found: Found) -> Option<Error> {
         )))
     } else if !call.is_allowed(row) {
         Some(NO_DEBUG)
-    } else if row.has(flag::EXTENSION)
-        && let Some(Err(error)) =
-            extension_of(found.full_name).map(|it| call.server.check_level_of(it))
-    {
-        Some(error)
     } else if session.queue.is_some() && row.has(flag::NO_MULTI) {
         Some(NO_MULTI)
     } else if session.queue.is_some()

@@ -5,8 +5,7 @@ use super::replies::Replies;
 use super::timers::sleep;
 use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS};
-use crate::command::{self, Found, NOT_UPGRADED, Outage, Route, Runner, Undo, flag};
-use crate::feature::Feature;
+use crate::command::{self, Found, Outage, Route, Runner, Undo, flag};
 use crate::filesystem::deferred;
 use crate::resp::{Args, Error, Output, Reply};
 use crate::state::{IN_DOUBT, LOADING, Phase, Role, Server, Session};
@@ -125,9 +124,6 @@ pub(super) fn edit_of(
 ) -> Result<Option<Edit>, Error> {
     if found.runner != Runner::EditUsers {
         return command::metadata_edit(server, args, undo);
-    }
-    if !server.metadata.supports(Feature::Metadata) {
-        return Err(Error::new(NOT_UPGRADED));
     }
     if let Some(why) = deferred::reason() {
         // A restart would bring back a login that was reported as revoked.

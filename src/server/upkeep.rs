@@ -8,7 +8,6 @@ use super::timers::{interval, sleep};
 use super::{Client, Server};
 use crate::command::note_import;
 use crate::config::Setting;
-use crate::feature::Feature;
 use crate::inspect::exempt;
 use crate::report::Exempt;
 use crate::stats::{Event, SAMPLE_MS, process};
@@ -145,8 +144,6 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
             exempt_warnings.check(store, now);
             store.budget.hold_back(if is_full { defragmenter.lasting_holes() } else { 0 });
         }
-        let metadata = &server.metadata;
-        store.tier.await_upgrade(metadata.was_granted() && !metadata.supports(Feature::DiskTier));
         // Keys that are due but stay must not shorten the pause below.
         let active = server.active_expire.load(Relaxed) && !store.budget.is_paused(now);
         let cycle = Instant::now();

@@ -4,7 +4,7 @@ pub(super) mod awaited;
 mod delegated;
 pub(super) mod waiters;
 
-use crate::resp::raw::{elements, int, text};
+use crate::resp::raw::{elements, int};
 use crate::resp::{Args, ArgsBuf, Reply};
 use std::borrow::Cow;
 use std::ops::Range;
@@ -138,32 +138,18 @@ pub(crate) struct Stock {
 }
 
 impl Stock {
-    /// Writes the reply to COUNT, or else to PROBE.
-    pub(crate) fn reply(self, has_numbers: bool, reply: &mut Reply<'_>) {
+    /// Writes the reply to COUNT.
+    pub(crate) fn reply(self, reply: &mut Reply<'_>) {
         reply.array(1);
-        if has_numbers {
-            reply.array(2);
-            reply.int(if self.is_other { -1 } else { self.elements as i64 });
-            return reply.int(self.promised as i64);
-        }
-        reply.simple(match self.elements {
-            _ if self.is_other => "other",
-            0 => "none",
-            elements if elements == self.promised => "promised",
-            _ => "ready",
-        });
+        reply.array(2);
+        reply.int(if self.is_other { -1 } else { self.elements as i64 });
+        reply.int(self.promised as i64);
     }
 
-    /// Parses the content of either reply. That to PROBE tells only of one element.
+    /// Parses the content of that reply.
     pub(crate) fn parse(reply: &[u8]) -> Self {
-        let numbers = elements(reply).map(|all| all.into_iter().filter_map(|at| int(&reply[at])));
-        let (elements, promised) = match (numbers, text(reply).unwrap_or_default()) {
-            (Some(mut numbers), _) => (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)),
-            (None, b"other") => (-1, 0),
-            (None, b"ready") => (1, 0),
-            (None, b"promised") => (1, 1),
-            (None, _) => (0, 0),
-        };
+        let mut numbers = elements(reply).into_iter().flatten().filter_map(|at| int(&reply[at]));
+        let (elements, promised) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
         let count = |number: i64| usize::try_from(number).unwrap_or(0);
         Stock { is_other: elements < 0, elements: count(elements), promised: count(promised) }
     }

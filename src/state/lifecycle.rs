@@ -6,11 +6,9 @@ use super::{Role, Server};
 use crate::cluster::{ClusterHandle, ELECTION_MAX_MS, MemberState, NodeId, now_ms, stop};
 use crate::config::Setting;
 use crate::config::file::FILE;
-use crate::extensions::ExtensionType;
 use crate::feature::Feature;
 use crate::filesystem::deferred;
 use crate::resp::Error;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
@@ -118,21 +116,11 @@ impl Server {
 
     /// Returns whether nodes keep completion records, by which requests outlast a failover.
     pub(crate) fn hides_failovers(&self) -> bool {
-        self.metadata.supports(Feature::CompletionRecords)
-            && self.cluster_handle().is_some_and(|it| it.routes.borrow().has_pairs())
-    }
-
-    /// Refuses a type of values while the cluster may have members that cannot hold it.
-    pub(crate) fn check_level_of(&self, extension: &ExtensionType) -> Result<(), Error> {
-        self.check_feature(extension.feature, format_args!("{} values", extension.category))
+        self.cluster_handle().is_some_and(|it| it.routes.borrow().has_pairs())
     }
 
     /// Refuses what the plural `subject` names while the cluster may have members that lack the feature.
-    pub(crate) fn check_feature(
-        &self,
-        feature: Feature,
-        subject: impl Display,
-    ) -> Result<(), Error> {
+    pub(crate) fn check_feature(&self, feature: Feature, subject: &str) -> Result<(), Error> {
         if self.metadata.supports(feature) || self.cluster_handle().is_none() {
             return Ok(());
         }

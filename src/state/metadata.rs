@@ -51,7 +51,7 @@ pub(crate) struct MetadataHandle {
 }
 
 impl MetadataHandle {
-    /// Returns the feature level of the cluster.
+    /// Returns the feature level of the cluster; 0 until this member has been told.
     #[inline]
     pub(crate) fn level(&self) -> u16 {
         self.level.load(Relaxed)
@@ -60,7 +60,7 @@ impl MetadataHandle {
     /// Returns whether the feature level has turned a feature on.
     #[inline]
     pub(crate) fn supports(&self, feature: Feature) -> bool {
-        feature.is_on_at(self.level())
+        self.level() >= feature.level()
     }
 
     pub(crate) fn current(&self) -> Arc<Metadata> {

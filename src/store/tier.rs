@@ -98,8 +98,6 @@ pub(crate) struct Tier {
     thread: OnceLock<Option<Thread>>,
     /// `maxdisk` has been set at some time.
     is_in_use: AtomicBool,
-    /// The feature level of the cluster does not allow values on disk.
-    awaits_upgrade: AtomicBool,
     pub(crate) status: Arc<Status>,
     pub(crate) readers: Arc<Readers>,
     pub(crate) counters: TierCounters,
@@ -169,18 +167,7 @@ impl Tier {
 
     /// Returns whether further values may go to disk, as far as the settings decide.
     pub(crate) fn is_on(&self) -> bool {
-        self.is_in_use()
-            && self.maxdisk() > 0
-            && self.policy() != Policy::NoEviction
-            && !self.awaits_upgrade.load(Relaxed)
-    }
-
-    /// Keeps the tier off until the feature level is raised, or ends that.
-    pub(crate) fn await_upgrade(&self, awaits: bool) {
-        if self.awaits_upgrade.load(Relaxed) != awaits {
-            self.awaits_upgrade.store(awaits, Relaxed);
-            self.request_review();
-        }
+        self.is_in_use() && self.maxdisk() > 0 && self.policy() != Policy::NoEviction
     }
 
     pub(crate) fn is_eager(&self) -> bool {
@@ -238,8 +225,7 @@ impl Tier {
 
     /// Returns the same for a load. Values that must not be evicted may go to disk then, so the policy does not matter.
     pub(crate) fn capacity_for_load(&self) -> u64 {
-        let is_usable = self.is_in_use() && !self.awaits_upgrade.load(Relaxed);
-        if is_usable { Self::capacity_of(self.limit()) } else { 0 }
+        if self.is_in_use() { Self::capacity_of(self.limit()) } else { 0 }
     }
 
     pub(crate) fn live_bytes(&self) -> u64 {
@@ -388,8 +374,6 @@ impl Tier {
                 Some(format!(
                     "{stranded} values that must not be evicted are on disk, and have no room in memory: raise maxmemory, or let the policy evict them"
                 ))
-            } else if self.maxdisk() > 0 && self.awaits_upgrade.load(Relaxed) {
-                Some("maxdisk has no effect at this feature level: when all servers run this release, run `larder cluster upgrade`".to_owned())
             } else if self.maxdisk() > 0 && self.policy() == Policy::NoEviction {
                 Some("maxdisk has no effect with maxmemory-policy noeviction: choose a policy that evicts, and exempt the keys that must stay".to_owned())
             } else {

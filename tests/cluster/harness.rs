@@ -118,19 +118,6 @@ impl Home {
         Member::start(&self.program, args)
     }
 
-    /// Starts the authority of a cluster at the feature level of release 6f48ed63.
-    pub fn coordinator_at_level_1(&self) -> Member {
-        let mut authority = self.coordinator(&[], &[]);
-        authority.server.kill();
-        let path = format!("{}/metadata.json", authority.data);
-        let stored = std::fs::read_to_string(&path).unwrap();
-        let lowered = stored.replace("\"level\":5", "\"level\":1");
-        assert_ne!(lowered, stored, "new clusters have another feature level");
-        std::fs::write(&path, lowered).unwrap();
-        authority.restart();
-        authority
-    }
-
     pub fn node(&self, join: &[&str], extra: &[&str]) -> Member {
         Member::start_in(&self.program, self.args("node", join, extra), self.environment.clone())
     }

@@ -16,16 +16,7 @@ const DEADLINE: i64 = 4_000_000_000_123;
 
 pub fn start(nodes: usize, followers: usize) -> Cluster {
     let home = Home::new();
-    start_under(home.coordinator(&[], &[]), home, nodes, followers)
-}
-
-/// Starts a cluster that parks its slots when it stops.
-pub fn start_at_level_1(nodes: usize) -> Cluster {
-    let home = Home::new();
-    start_under(home.coordinator_at_level_1(), home, nodes, 0)
-}
-
-fn start_under(authority: Member, home: Home, nodes: usize, followers: usize) -> Cluster {
+    let authority = home.coordinator(&[], &[]);
     let join = authority.control.clone();
     let mut coordinators = vec![authority];
     coordinators.extend((0..followers).map(|_| home.coordinator(&[&join], &[])));
@@ -167,59 +158,6 @@ fn a_stop_during_a_move_loses_nothing() {
 }
 
 #[test]
-fn parked_slots_await_a_late_node_which_then_brings_no_old_value() {
-    let mut cluster = start_at_level_1(2);
-    let kept = cluster.nodes[0].server.conn().cmd("KEYS key:*").items().len();
-    stop(&mut cluster);
-    // A crash after loading costs nothing.
-    for crashes in [true, false] {
-        cluster.coordinators[0].restart();
-        wait_for("it has its table", || cluster.authority().overview()["epoch"] != 0);
-        assert_ne!(cluster.conn().cmd("FUNCTION FLUSH"), ok());
-        cluster.nodes[0].restart();
-        cluster.nodes[0].wait_logged(&["snapshot loaded"]);
-        if crashes {
-            cluster.nodes[0].server.kill();
-            cluster.coordinators[0].server.kill();
-        }
-    }
-    let missing = format!("Start {}", cluster.nodes[1].server.addr);
-    wait_for("the status names the node", || {
-        let (code, said) = cluster_status(&cluster.authority().server.addr);
-        code == Some(3) && said.contains(&missing)
-    });
-    for mut conn in [cluster.conn(), cluster.nodes[0].server.conn()] {
-        for request in ["GET key:1", "FLUSHALL", "FUNCTION FLUSH", "DBSIZE"] {
-            let reply = conn.cmd(request);
-            assert!(
-                matches!(&reply, Value::Error(it) if it.starts_with("CLUSTERDOWN")),
-                "{request}: {reply:?}"
-            );
-        }
-    }
-    assert_eq!(cluster.conn().cmd("CONFIG SET resume-timeout 0"), ok());
-    cluster.wait_settled(1);
-    assert_eq!(count(&mut cluster.conn(), "old"), kept);
-    assert_eq!(cluster.conn().cmd("FLUSHALL"), ok());
-    cluster.nodes[1].restart();
-    cluster.nodes[1].wait_logged(&["not loaded", "has served its slots since"]);
-    cluster.wait_settled(2);
-    assert_eq!(count(&mut cluster.conn(), "old"), 0);
-}
-
-#[test]
-fn a_parked_cluster_starts_and_is_upgraded() {
-    let mut cluster = start_at_level_1(2);
-    for level in [1, 5] {
-        stop(&mut cluster);
-        restart(&mut cluster);
-        check(&mut cluster.conn());
-        assert_eq!(cluster.authority().overview()["feature_level"], level);
-        cluster_command(&["upgrade", &cluster.authority().server.addr]);
-    }
-}
-
-#[test]
 fn a_late_node_is_awaited_and_then_brings_no_old_value() {
     let mut cluster = start(2, 0);
     let kept = cluster.nodes[0].server.conn().cmd("KEYS key:*").items().to_vec();
@@ -292,17 +230,6 @@ fn saved(cluster: &Cluster, name: &str) -> usize {
         }
     }
     count(&mut target.conn(), "old")
-}
-
-#[test]
-fn at_level_1_a_node_with_nobody_to_take_its_keys_sets_them_aside() {
-    let mut cluster = start_at_level_1(2);
-    cluster.coordinators[0].server.kill();
-    cluster.nodes.iter().for_each(|node| node.server.signal("TERM"));
-    for node in &mut cluster.nodes {
-        assert_eq!(node.server.wait_exit().code(), Some(1));
-    }
-    assert_eq!(saved(&cluster, "unloaded.snapshot"), KEYS);
 }
 
 #[test]

@@ -3,10 +3,11 @@
 use super::recorded;
 use crate::cluster::harness::{overview, wait_settled};
 use crate::tools::run;
-use crate::util::{Conn, EVENTUALLY, Server, free_port, larder, ok, wait_for};
+use crate::util::{Conn, EVENTUALLY, Server, free_port, larder, larder_of, ok, wait_for};
 use serde_json::{Value as Json, json};
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 use tempfile::TempDir;
@@ -17,6 +18,13 @@ fn copy_of(cluster: &str) -> TempDir {
     let copied = Command::new("cp").arg("-rT").arg(recorded(cluster)).arg(dir.path()).status();
     assert!(copied.unwrap().success());
     dir
+}
+
+/// Keeps other tests from the addresses of a recorded cluster, until the result is dropped.
+fn reserve(cluster: &str) -> File {
+    let file = File::open(recorded(cluster)).unwrap();
+    file.lock().unwrap();
+    file
 }
 
 fn read(path: &Path) -> Json {
@@ -37,10 +45,10 @@ fn voters(overview: &Json) -> BTreeSet<&str> {
 
 /// Starts a recorded cluster, then again from what this build has written.
 fn goes_on(cluster: &str) {
-    let dir = copy_of(cluster);
+    let (_reserved, dir) = (reserve(cluster), copy_of(cluster));
     let record = read(&dir.path().join("cluster.json"));
     let before = &record["overview"];
-    for _ in 0..2 {
+    for starts in 1..=2 {
         let lines = record["members"].as_array().unwrap().iter();
         let start = |line: &Json| Server::spawn_command(member(&dir, line.as_str().unwrap()));
         let members: Vec<Server> = lines.map(start).collect();
@@ -54,9 +62,11 @@ fn goes_on(cluster: &str) {
         for field in ["id", "cluster", "nodes"] {
             assert_eq!(after[field], before[field], "{field}");
         }
-        // A new table would begin at a random epoch.
+        assert_eq!(after["feature_level"], 4);
+        // A new table would begin at a random epoch. The only voter skips up to 2^20 epochs at each start.
+        let skipped = if voters(before).len() > 1 { 0 } else { starts << 20 };
         let epoch = |overview: &Json| overview["epoch"].as_i64().unwrap();
-        assert!((0..50).contains(&(epoch(&after) - epoch(before))), "{after}");
+        assert!((1..skipped + 50).contains(&(epoch(&after) - epoch(before))), "{after}");
     }
     assert_eq!(read(&dir.path().join("node-8/boot.json"))["format"], 3);
     // A voter that gives up its log moves it aside.
@@ -126,11 +136,15 @@ fn assert_replies(addr: &str, record: &Json) {
 
 /// Starts servers from their recorded files, then again from what this build has written. They must reply as before.
 fn replies_the_same(servers: &str) {
-    let dir = copy_of(servers);
+    let _reserved = reserve(servers);
+    copy_replies_the_same(&copy_of(servers));
+}
+
+fn copy_replies_the_same(dir: &TempDir) {
     let record = read(&dir.path().join("stored.json"));
     let stop = texts(&record["stop"]);
     for _ in 0..2 {
-        let (mut servers, addr) = start_all(&dir, &texts(&record["members"]));
+        let (mut servers, addr) = start_all(dir, &texts(&record["members"]));
         assert_replies(&addr, &record);
         if stop.last().unwrap() == "KILL" {
             servers.iter_mut().for_each(Server::kill);
@@ -184,7 +198,7 @@ fn three_killed_servers_with_compressed_logs_of_00f9b40f() {
 }
 
 #[test]
-fn a_server_of_00f9b40f_starts_with_flags_that_need_the_next_level() {
+fn a_server_of_00f9b40f_starts_with_flags_that_need_level_4() {
     let dir = copy_of("00f9b40f/server-stopped");
     let record = read(&dir.path().join("stored.json"));
     // The recorded address belongs to another test.
@@ -198,10 +212,6 @@ fn a_server_of_00f9b40f_starts_with_flags_that_need_the_next_level() {
         ask(&addr, &Vec::from_iter(format!("-a secret {line}").split(' ').map(str::to_owned)))
     };
     assert!(!send("INFO memory").contains("exempt_bytes:0\r"));
-    for line in ["CONFIG SET noevict-databases 1", "CONFIG SET maxdisk 1gb"] {
-        assert!(send(line).contains("need feature level 4"), "{line}");
-    }
-    assert_eq!(send("LARDER UPGRADE"), "OK\n");
     wait_for("the stored rule", || send("LARDER SETTINGS").contains("bull:"));
     assert_eq!(send("CONFIG SET maxdisk 1gb"), "OK\n");
 }
@@ -277,6 +287,126 @@ fn up_with_its_directory_of_6f48ed63() {
 #[test]
 fn a_parked_cluster_with_users_settings_and_standbys_of_6f48ed63() {
     replies_the_same("6f48ed63/parked");
+}
+
+/// The conversion has two steps, which replace one file each.
+#[test]
+fn a_crash_between_the_steps_of_the_conversion_loses_no_key() {
+    const UP: &str = "6f48ed63/up";
+    let (_reserved, converted) = (reserve(UP), copy_of(UP));
+    let member_file = |dir: &TempDir, name| dir.path().join("snapshots/member").join(name);
+    // A coordinator without nodes takes both steps, and admits no process.
+    run(&mut member(&converted, "cluster keygen key"), b"").ok();
+    let line = "coordinator 127.0.0.1:0 --cluster-key-file key --data-dir snapshots/member";
+    let (mut coordinator, _) = Server::launch(&mut member(&converted, line));
+    wait_for("the conversion", || {
+        read(&member_file(&converted, "metadata.json"))["stamp"]["level"] == 4
+            && read(&member_file(&converted, "table.json"))["standbys"]["tenures"].is_object()
+    });
+    coordinator.kill();
+    for written in [&["metadata.json"][..], &["table.json"], &["metadata.json", "table.json"]] {
+        let dir = copy_of(UP);
+        for name in written {
+            std::fs::copy(member_file(&converted, name), member_file(&dir, name)).unwrap();
+        }
+        copy_replies_the_same(&dir);
+    }
+}
+
+#[test]
+fn a_kill_of_all_members_after_the_conversion_loses_no_key() {
+    const PARKED: &str = "6f48ed63/parked";
+    let (_reserved, dir) = (reserve(PARKED), copy_of(PARKED));
+    let lines = texts(&read(&dir.path().join("stored.json"))["members"]);
+    let coordinators = lines.iter().filter(|line| line.starts_with("coordinator"));
+    let mut members =
+        Vec::from_iter(coordinators.map(|line| Server::launch(&mut member(&dir, line)).0));
+    wait_for("the conversion", || {
+        let level = |name: &str| read(&dir.path().join(name))["stamp"]["level"].clone();
+        level("coordinator-3/metadata.json") == 4
+            && members.iter().any(|it| it.stderr().contains("converted the slot table"))
+    });
+    members.iter_mut().for_each(Server::kill);
+    copy_replies_the_same(&dir);
+}
+
+/// Returns the content of all files in a directory.
+fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for path in directory.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
+        match path.is_dir() {
+            true => files.extend(contents(&path)),
+            false => drop(files.insert(path.clone(), std::fs::read(path).unwrap())),
+        }
+    }
+    files
+}
+
+/// Starts a process, which must refuse its cluster.
+fn assert_refuses(dir: &TempDir, line: &str) {
+    let (mut process, _) = Server::launch(&mut member(dir, line));
+    assert_eq!(process.wait_exit().code(), Some(1), "{line}");
+    assert!(process.last_words().contains("`larder cluster upgrade`"), "{}", process.stderr());
+}
+
+/// Starts a process of the latest release.
+fn launch_latest(dir: &TempDir, line: &str) -> Server {
+    let latest = std::env::var("LARDER_TEST_LATEST").expect("the path of that release");
+    Server::launch(larder_of(&latest, &Vec::from_iter(line.split(' '))).current_dir(dir)).0
+}
+
+#[test]
+#[ignore = "needs the latest release: .ci/long upgrade"]
+fn the_latest_release_is_refused_below_level_4_until_the_level_is_raised() {
+    const SERVERS: &str = "00f9b40f/three-stopped";
+    let (_reserved, dir) = (reserve(SERVERS), copy_of(SERVERS));
+    let record = read(&dir.path().join("stored.json"));
+    let lines = texts(&record["members"]);
+    let flag = |server: usize, name: &str| {
+        lines[server].split(' ').skip_while(|word| *word != name).nth(1).unwrap()
+    };
+    let addr = format!("{}:{}", flag(0, "--bind"), flag(0, "--port"));
+    let mut servers = Vec::from_iter(lines.iter().map(|line| launch_latest(&dir, line)));
+    let rebalance = || {
+        run(&mut member(&dir, &format!("cluster rebalance {addr} --nodes 3 -a secret")), b"").ok()
+    };
+    assert_replies(&addr, &record);
+    rebalance();
+
+    assert!(servers[2].terminate().success(), "{}", servers[2].stderr());
+    let own = dir.path().join(flag(2, "--dir"));
+    let before = contents(&own);
+    assert_refuses(&dir, &lines[2]);
+    assert!(contents(&own) == before, "a file has changed");
+    assert_refuses(&dir, &lines[2].replace(&format!("--dir {}", flag(2, "--dir")), "--dir new"));
+
+    servers[2] = launch_latest(&dir, &lines[2]);
+    rebalance();
+    let upgrade = ["-a", "secret", "LARDER", "UPGRADE"].map(str::to_owned);
+    wait_for("the level is raised", || ask(&addr, &upgrade) == "OK\n");
+    assert!(servers[2].terminate().success(), "{}", servers[2].stderr());
+    servers[2] = Server::launch(&mut member(&dir, &lines[2])).0;
+    rebalance();
+    assert_replies(&format!("{}:{}", flag(2, "--bind"), flag(2, "--port")), &record);
+}
+
+#[test]
+#[ignore = "needs the latest release: .ci/long upgrade"]
+fn the_latest_release_is_refused_below_level_4_by_its_only_voter_and_by_a_node() {
+    const SINGLE: &str = "6f48ed63/single";
+    let _reserved = reserve(SINGLE);
+    for (restarted, name) in ["coordinator-1", "node-8"].into_iter().enumerate() {
+        let dir = copy_of(SINGLE);
+        let lines = texts(&read(&dir.path().join("cluster.json"))["members"]);
+        let mut members = Vec::from_iter(lines.iter().map(|line| launch_latest(&dir, line)));
+        let (addr, set) =
+            (lines[0].split(' ').nth(1).unwrap(), ["SET", "a", "1"].map(str::to_owned));
+        wait_for("the cluster serves", || ask(addr, &set) == "OK\n");
+        members[restarted].kill();
+        let before = contents(&dir.path().join(name));
+        assert_refuses(&dir, &lines[restarted]);
+        assert!(contents(&dir.path().join(name)) == before, "a file of {name} has changed");
+    }
 }
 
 #[test]

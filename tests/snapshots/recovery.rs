@@ -106,20 +106,13 @@ fn config_set_turns_the_logs_of_a_cluster_on_and_off() {
 }
 
 #[test]
-fn a_log_needs_a_directory_at_each_node_and_feature_level_2() {
+fn a_log_needs_a_directory_at_each_node() {
     let cluster = Cluster::start(2);
     let refusal = cluster.conn().cmd("CONFIG SET appendonly yes").text();
     has(&refusal, &["--snapshot-dir"]);
     assert!(cluster.nodes.iter().any(|node| refusal.contains(&node.server.addr)), "{refusal}");
     assert_eq!(cluster.conn().cmd("CONFIG SET appendonly no"), ok());
     assert!(cluster.conn().cmd("LARDER SETTINGS").items().is_empty());
-
-    let (home, directory) = (Home::new(), Directory::new());
-    let old = home.coordinator_at_level_1();
-    let mut node = home.node(&[&old.control], &directory.flags(LOGS));
-    assert_eq!(node.server.wait_exit().code(), Some(1));
-    has(&node.server.last_words(), &["larder cluster upgrade"]);
-    has(&old.server.conn().cmd("CONFIG SET appendonly yes").text(), &["larder cluster upgrade"]);
 }
 
 #[test]

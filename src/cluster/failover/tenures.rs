@@ -1,6 +1,4 @@
 //! Which process has the keys of a member, and which copy may take its place. The rules are in [`super`].
-//!
-//! Tables have tenures from feature level 2 on.
 
 use crate::cluster::table::failover_state::Gap;
 pub(crate) use crate::cluster::table::failover_state::Tenure;
@@ -96,7 +94,13 @@ impl Provenance {
 
     /// Explains why it is not loaded.
     pub(crate) fn why_void(&self, table: &Table, node: NodeId) -> &'static str {
-        let why = why_void((self.cluster, self.node), table, node);
+        let why = if self.cluster != table.cluster {
+            "it is from another cluster, or the coordinators have lost their data directories"
+        } else if self.node != node {
+            "it is from another node, or this one has a new id since its data directory or --join has changed"
+        } else {
+            SERVED
+        };
         let is_primary = table.number(node) == Some(self.lineage.0);
         let has_no_standby = is_primary && !table.is_protected(node);
         match self.successor(table, node) {
@@ -110,21 +114,6 @@ impl Provenance {
     }
 }
 
-/// Explains why a node may not load the final snapshot that a `writer` in some cluster has left.
-pub(crate) fn why_void(
-    (cluster, writer): (Option<ClusterId>, NodeId),
-    table: &Table,
-    node: NodeId,
-) -> &'static str {
-    if cluster != table.cluster {
-        "it is from another cluster, or the coordinators have lost their data directories"
-    } else if writer != node {
-        "it is from another node, or this one has a new id since its data directory or --join has changed"
-    } else {
-        SERVED
-    }
-}
-
 impl Tenure {
     /// Returns whether it has begun with a copy that may lack writes.
     pub(crate) fn is_behind(&self) -> bool {
@@ -133,17 +122,6 @@ impl Tenure {
 }
 
 impl Table {
-    pub(crate) fn has_tenures(&self) -> bool {
-        self.failover_state
-            .as_ref()
-            .is_some_and(|failover_state| !failover_state.tenures.is_empty())
-    }
-
-    /// Returns whether slots go back to their primary if their handover fails.
-    pub(crate) fn gives_back(&self) -> bool {
-        self.has_tenures() || self.has_pairs()
-    }
-
     /// Returns whether a process was admitted after its member had got slots.
     pub(crate) fn has_readmitted(&self) -> bool {
         let tenure = |slot: Slot| self.tenure_at(slot.primary?);

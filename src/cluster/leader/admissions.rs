@@ -5,18 +5,8 @@ use super::patience::Fate;
 use super::patience::Rank;
 use super::{Controller, Leader, Peer};
 use crate::cluster::failover::tenures::Tenure;
-use crate::feature::Feature;
 
 impl<T: Controller> Leader<T> {
-    /// Sets the cluster's feature level.
-    pub(crate) fn set_level(&mut self, level: u16) {
-        self.level = level;
-    }
-
-    pub(super) fn records_tenures(&self) -> bool {
-        Feature::Terms.is_on_at(self.level) || self.decider.table().has_tenures()
-    }
-
     pub(super) fn tenure(&self, id: NodeId) -> Option<Tenure> {
         let returns = || self.peers.get(&id).is_some_and(|peer| self.brings_exact_snapshot(peer));
         self.decider.table().tenure_of(id).filter(|_| self.rules.tenure || returns())
@@ -28,11 +18,8 @@ impl<T: Controller> Leader<T> {
 
     /// Returns whether the table names an earlier process of a member. The new one gets no lease then.
     pub(super) fn is_restarted(&self, id: NodeId) -> bool {
-        let table = self.decider.table();
-        let tenure = self.tenure(id).map(|it| it.incarnation);
-        let stream = table.stream_from(id).filter(|_| self.rules.reborn);
-        let mut named = tenure.into_iter().chain(stream.map(|it| it.primary_incarnation));
-        self.peers.get(&id).is_some_and(|peer| named.any(|it| peer.is_not(it)))
+        let named = self.tenure(id).zip(self.peers.get(&id));
+        named.is_some_and(|(tenure, peer)| peer.is_not(tenure.incarnation))
     }
 
     /// Returns whether no member's keys are in a final snapshot, or only at its standby, as far as known.
@@ -48,16 +35,11 @@ impl<T: Controller> Leader<T> {
 
     /// Proposes a table if processes are to be admitted. Returns whether it has.
     pub(super) fn plan_admissions(&mut self, now_ms: u64) -> bool {
-        if !self.may_record_tenures() {
-            return false;
-        }
         let (table, mut next, mut has_returned) = (self.decider.table(), None, false);
         for (&number, member) in &table.members {
             let Some(peer) = self.up(member.id, now_ms) else { continue };
             let Some(report) = peer.report.as_ref().filter(|it| !it.is_sealed) else { continue };
-            let is_first = table.tenure_of(member.id).is_none();
             let heir_of = match (self.primary_fate(member.id, now_ms), &report.provenance) {
-                (Fate::Present, _) if is_first => 0,
                 (Fate::Present, _) if self.keeps_log(member.id) != report.logs => {
                     let tenures = &mut next
                         .get_or_insert_with(|| self.next_table())
@@ -96,18 +78,8 @@ impl<T: Controller> Leader<T> {
         true
     }
 
-    /// Returns whether the next table may have tenures. The first one must know who had the slots between two primaries.
-    fn may_record_tenures(&self) -> bool {
-        let table = self.decider.table();
-        let is_whole = || table.slots.iter().all(|(_, slot)| slot.primary.is_some());
-        table.has_tenures() || self.records_tenures() && (table.members.is_empty() || is_whole())
-    }
-
     /// Completes the next table: names the processes of new members, and who had the slots between two primaries.
     pub(super) fn complete(&self, next: &mut Table) {
-        if !self.may_record_tenures() {
-            return;
-        }
         let table = self.decider.table();
         let is_new = |id: NodeId| table.number(id).is_none() && next.tenure_of(id).is_none();
         let new = next.members.iter().filter(|(_, member)| is_new(member.id));
@@ -117,8 +89,6 @@ impl<T: Controller> Leader<T> {
         for (number, peer) in new {
             next.begin_tenure(number, peer.process(), 0);
         }
-        if table.has_tenures() || next.has_tenures() {
-            next.note_givers(table);
-        }
+        next.note_givers(table);
     }
 }

@@ -9,18 +9,15 @@ use crate::cluster::protocol::message::Role;
 
 impl<T: Controller> Leader<T> {
     /// Returns the nodes that want to leave, and whose slots can go to others. If no member stays, this has to wait
-    /// until a new node has joined; and the slots of the only member go nowhere if there is none.
+    /// until a new node has joined.
     pub(super) fn leaving(&self, now_ms: u64) -> Vec<NodeId> {
         let wants_to = |peer: &&Peer| peer.heartbeat.leaving && peer.heartbeat.role == Role::Node;
         let leaving = self.peers.values().filter(wants_to).map(|peer| peer.heartbeat.id);
-        let leaving: Vec<NodeId> = leaving.chain(self.retiring()).collect();
-        if self.decider.table().has_tenures() {
-            return if self.does_any_stay(now_ms) { leaving } else { Vec::new() };
+        if self.does_any_stay(now_ms) {
+            leaving.chain(self.retiring()).collect()
+        } else {
+            Vec::new()
         }
-        let members = &self.decider.table().members;
-        let is_any_staying = members.values().any(|member| !leaving.contains(&member.id));
-        let must_wait = || members.len() == 1 || self.may_any_join(now_ms);
-        if !is_any_staying && must_wait() { Vec::new() } else { leaving }
     }
 
     /// Returns whether a member can take keys now, and is not about to stop with them.
@@ -34,8 +31,7 @@ impl<T: Controller> Leader<T> {
     /// Returns whether a member wants to go, and has nobody to give its keys to.
     pub(super) fn is_stranded(&self, id: NodeId, now_ms: u64) -> bool {
         let table = self.decider.table();
-        let Some(own) = self.peers.get(&id).filter(|it| it.wants_to_go() && table.has_tenures())
-        else {
+        let Some(own) = self.peers.get(&id).filter(|it| it.wants_to_go()) else {
             return false;
         };
         let is_about_to_take_over = |(primary, stream): (&Member, &Stream)| {
@@ -66,9 +62,6 @@ impl<T: Controller> Leader<T> {
     /// Returns whether a node that wants to go may do so although the table names it: nobody can take its place.
     pub(super) fn may_stop_with_keys(&self, id: NodeId, now_ms: u64) -> bool {
         let table = self.decider.table();
-        if !table.has_tenures() {
-            return self.is_last_node(id, now_ms);
-        }
         let primary = table.stream_to(id).map_or(id, |(primary, _)| primary.id);
         // A node that was started just before may not have been heard yet.
         let has_waited = |id| {
@@ -83,19 +76,6 @@ impl<T: Controller> Leader<T> {
 
     fn wants_to_go(&self, id: NodeId) -> bool {
         self.peers.get(&id).is_some_and(Peer::wants_to_go)
-    }
-
-    /// Returns whether a node is about to join, or may be: the first heartbeat of one that was started just before a
-    /// member was asked to leave arrives after that request.
-    fn may_any_join(&self, now_ms: u64) -> bool {
-        let has_just_asked = |member: &Member| {
-            let peer = self.peers.get(&member.id);
-            peer.is_some_and(|peer| {
-                peer.heartbeat.leaving && now_ms < peer.leaving_ms + LAST_NODE_MS
-            })
-        };
-        self.waiting_nodes(now_ms).next().is_some()
-            || self.decider.table().members.values().any(has_just_asked)
     }
 
     /// Returns whether a node that has just started will join in a moment. The slots of those that leave wait for it,
@@ -130,13 +110,6 @@ impl<T: Controller> Leader<T> {
             && table.stream_to(id).is_none()
             && self.proposal.is_none()
             && self.peers.values().all(|peer| peer.is_down(now_ms) || knows(peer))
-    }
-
-    /// Returns whether a node that wants to leave is the only one, so that nobody can take over its slots.
-    fn is_last_node(&self, id: NodeId, now_ms: u64) -> bool {
-        let table = self.decider.table();
-        let is_only_member = table.members.len() == 1 && table.number(id).is_some();
-        is_only_member && self.wants_to_leave(id) && !self.may_any_join(now_ms)
     }
 
     /// Records the members that the next table removes because they are `lost`, unless they have stopped in good order.

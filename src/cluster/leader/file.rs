@@ -203,7 +203,7 @@ mod tests {
             leader.submit(leader.table().epoch, next).unwrap();
             leader.written(true);
         }
-        // The cluster of an earlier release has none, and gets none: members of both releases may decide.
+        // A cluster that was founded without an id gets none.
         let mut leader = FileController::with_table(Table { epoch: 7, ..Table::default() }, 4);
         leader.submit(7, after(&leader)).unwrap();
         assert_eq!(leader.next_to_write().unwrap().cluster, None);

@@ -46,6 +46,10 @@ impl<T: Controller> Leader<T> {
         let is_current = |it: &&Peer| number == (it.heartbeat.incarnation, it.heartbeat.beat);
         let Some(peer) = self.peers.get(&id).filter(is_current) else { return };
         let table = self.decider.table();
+        if table.needs_conversion() {
+            // A node would set its final snapshot aside, as no tenure names it yet.
+            return;
+        }
         // Such a node gets no lease, but the table, which tells it whether to load its file.
         let is_unadmitted = match table.number(id) {
             Some(_) => self.is_restarted(id),
@@ -58,9 +62,6 @@ impl<T: Controller> Leader<T> {
         // Without a table, a node neither loads its file nor sets it aside.
         let is_deferred = is_unadmitted && self.defers_load(peer, now_ms);
         let could_take = self.could_take(peer);
-        if is_unadmitted && !table.has_tenures() {
-            return;
-        }
         let may_go = self.has_left(id, now_ms) || self.may_stop_with_keys(id, now_ms);
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let heartbeat = &peer.heartbeat;
@@ -81,7 +82,7 @@ impl<T: Controller> Leader<T> {
             epoch: table.epoch,
             update: (!is_deferred && (base != table.epoch || !self.rules.floor))
                 .then(|| table.update_since(base)),
-            down: if is_node && !table.has_tenures() { Vec::new() } else { self.down.clone() },
+            down: self.down.clone(),
             left: may_go,
             moves: if is_node { self.moves.of(table, id) } else { Vec::new() },
         };

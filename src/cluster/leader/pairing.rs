@@ -6,7 +6,6 @@ use super::matching::{Market, Site};
 use super::{Controller, Leader, Peer};
 use crate::cluster::failover::pairs::{Report, Stream};
 use crate::cluster::protocol::message::Heartbeat;
-use crate::feature::Feature;
 
 /// The longest pause before a standby is filled again. It doubles with each stream that fails before it is in sync.
 const REFILL_MAX_MS: u64 = 16_000;
@@ -49,7 +48,7 @@ impl<T: Controller> Leader<T> {
     /// Delays the next stream to the standby of one that is revoked.
     pub(super) fn note_revoked(&mut self, now_ms: u64, stream: &Stream) {
         self.pairing.calm_ms = now_ms + RETURN_MS;
-        let has_backlog = self.decider.table().has_tenures() && stream.is_in_sync;
+        let has_backlog = stream.is_in_sync;
         let peer = self.peers.get_mut(&stream.standby.id);
         if let Some(peer) = peer.filter(|it| it.heartbeat.incarnation == stream.standby_incarnation)
         {
@@ -63,8 +62,7 @@ impl<T: Controller> Leader<T> {
 
     /// Returns the next table, if primaries should get standbys, or better ones.
     pub(super) fn paired(&mut self, now_ms: u64) -> Option<Table> {
-        let is_wanted = Feature::Standbys.is_on_at(self.level) && !self.is_stopping();
-        if !is_wanted || !self.peers.values().any(|peer| self.is_standby(peer)) {
+        if self.is_stopping() || !self.peers.values().any(|peer| self.is_standby(peer)) {
             return None;
         }
         // A node that is about to join may be the better primary.

@@ -99,11 +99,8 @@ impl<T: Controller> Leader<T> {
     }
 
     pub(super) fn primary_fate(&self, id: NodeId, now_ms: u64) -> Fate {
-        let table = self.decider.table();
         let tenure = self.tenure(id);
-        let in_stream = table.stream_from(id).filter(|_| self.rules.reborn);
-        let incarnation =
-            tenure.map(|it| it.incarnation).or(in_stream.map(|it| it.primary_incarnation));
+        let incarnation = tenure.map(|it| it.incarnation);
         self.fate(id, incarnation, tenure.map_or((false, false), |it| (it.saves, it.logs)), now_ms)
     }
 
@@ -190,7 +187,7 @@ impl<T: Controller> Leader<T> {
         };
         let is_over = matches!(fate, Fate::Silent(0) | Fate::Stopped(0))
             || is_abandoned
-            || !(self.records_tenures() && self.rules.patience)
+            || !self.rules.patience
             || self.are_all_here(now_ms);
         if is_over && self.is_lost(id, now_ms) { Fate::Gone } else { fate }
     }
@@ -260,8 +257,7 @@ impl<T: Controller> Leader<T> {
         let nodes = table.members.values().chain(table.streams().map(|(_, it)| &it.standby));
         let peers = nodes.filter_map(|node| self.peers.get(&node.id));
         let down = peers.filter(|peer| {
-            self.records_tenures()
-                && (peer.is_down(now_ms) || !peer.was_heard())
+            (peer.is_down(now_ms) || !peer.was_heard())
                 && now_ms >= peer.absence.closed_ms + PROBE_AFTER_MS
         });
         down.map(|peer| (peer.heartbeat.id, peer.heartbeat.address.clone())).collect()
@@ -300,7 +296,7 @@ impl<T: Controller> Leader<T> {
     /// Describes whom slots wait for, and how long, a sentence each.
     pub(crate) fn waits(&self, now_ms: u64) -> Vec<(NodeId, String)> {
         let table = self.decider.table();
-        if !table.has_tenures() || self.is_stopping() {
+        if self.is_stopping() {
             return Vec::new();
         }
         let wait = |(number, slots): (u16, u16)| {
@@ -357,7 +353,7 @@ impl<T: Controller> Leader<T> {
         let start = |(number, slots): (u16, u16)| {
             let Member { id, address, .. } = table.members.get(&number)?;
             let text = format!("{slots} slots wait for the node at {address}, which is starting");
-            (table.has_tenures() && self.is_restarted(*id)).then_some((*id, text))
+            self.is_restarted(*id).then_some((*id, text))
         };
         table.shares().into_iter().filter_map(start).collect()
     }

@@ -78,10 +78,7 @@ pub(super) fn plan(situation: Situation<'_>) -> Option<Plan> {
         let mut slots = table.slots.iter().map(|(_, slot)| slot);
         let has_slots = slots.any(|slot| [slot.primary, slot.next].contains(&Some(number)));
         // A handover that a takeover interrupts may end with the slots given back to it.
-        let is_awaited = match table.has_tenures() {
-            true => table.givers().iter().any(|&(_, giver)| giver == number),
-            false => releases.iter().any(|release| release.from == id || table.has_pairs()),
-        };
+        let is_awaited = table.givers().iter().any(|&(_, giver)| giver == number);
         if !has_slots && !is_awaited {
             next.dismiss(number);
         }
@@ -215,7 +212,8 @@ mod tests {
     fn a_leaving_member_goes_when_others_have_its_slots() {
         let mut table = two();
         for _ in 0..8 {
-            let taken = plan(Situation { leaving: &[id(1)], ..quiet(&table) }).unwrap();
+            let mut taken = plan(Situation { leaving: &[id(1)], ..quiet(&table) }).unwrap();
+            taken.table.note_givers(&table);
             assert!(taken.table.number(id(1)).is_some());
             let waiting = Situation {
                 leaving: &[id(1)],
@@ -227,7 +225,9 @@ mod tests {
             table = plan(Situation { leaving: &[id(1)], step: 0, ..quiet(&taken.table) })
                 .unwrap()
                 .table;
+            table.note_givers(&taken.table);
         }
+        table = plan(Situation { leaving: &[id(1)], ..quiet(&table) }).unwrap().table;
         assert_eq!(table.shares(), [(0, 16384)].into());
         // The last member can leave too.
         let taken = plan(Situation { leaving: &[id(0)], step: 16384, ..quiet(&table) }).unwrap();

@@ -3,12 +3,10 @@
 use super::super::rules::STALL_MS;
 use super::super::stop::{Order, Phase, Progress, Readiness};
 use super::super::table::{Member, NodeId};
-use super::{Controller, Leader, Peer};
+use super::{Controller, Leader};
 use crate::cluster::protocol::message::Role;
 use std::collections::BTreeMap;
 
-/// A member that sends this many heartbeats, and no answer for this long, does not know the question.
-const UNANSWERED: (u64, u64) = (4, 2000);
 /// A stop fails if it makes no progress for this long, for instance because a disk hangs.
 const STUCK_MS: u64 = 120_000;
 /// Time for the nodes to end.
@@ -24,8 +22,6 @@ pub(super) struct Stop {
     own: Option<Vec<NodeId>>,
     /// All members can take part, or the stop is forced.
     is_checked: bool,
-    /// The number of each member's heartbeat when it was first asked, and the time.
-    asked: BTreeMap<NodeId, (u64, u64)>,
     answers: BTreeMap<NodeId, Readiness>,
     /// The time without progress, as of `checked_ms`.
     idle_ms: u64,
@@ -58,7 +54,6 @@ impl<T: Controller> Leader<T> {
             is_forced: false,
             own: None,
             is_checked: false,
-            asked: BTreeMap::new(),
             answers: BTreeMap::new(),
             idle_ms: 0,
             checked_ms: now_ms,
@@ -81,10 +76,9 @@ impl<T: Controller> Leader<T> {
             || self.decider.table().number(id).is_some()
     }
 
-    /// Calls off a stop that has not parked the slots yet, because no table can be decided.
-    pub(crate) fn cannot_park(&mut self, problem: String) {
-        // With tenures, a stop needs no further table.
-        if self.decider.table().has_tenures() && self.proposal.is_none() {
+    /// Calls off a stop that waits for a table, because no table can be decided.
+    pub(crate) fn cannot_decide(&mut self, problem: String) {
+        if self.proposal.is_none() {
             return;
         }
         if let Some(stop) = self.stop.as_mut().filter(|it| it.progress.phase == Phase::Preparing) {
@@ -108,13 +102,9 @@ impl<T: Controller> Leader<T> {
         self.stop.as_ref().is_some_and(|stop| stop.progress.phase != Phase::Failed)
     }
 
-    pub(super) fn is_ready_to_park(&self) -> bool {
-        self.is_stopping() && self.stop.as_ref().is_some_and(|stop| stop.is_checked)
-    }
-
     /// Returns whether the nodes seal for a stop. No table changes meanwhile, so that all snapshots stay exact.
     pub(super) fn is_sealing(&self) -> bool {
-        self.is_ready_to_park() && self.decider.table().has_tenures()
+        self.is_stopping() && self.stop.as_ref().is_some_and(|stop| stop.is_checked)
     }
 
     /// Advances the stop. Returns what to tell all members, if there is one.
@@ -149,8 +139,7 @@ impl<T: Controller> Leader<T> {
                 continue;
             }
             let (address, is_member) = (&peer.heartbeat.address, table.number(id).is_some());
-            let is_leaving =
-                peer.heartbeat.leaving && (!table.has_tenures() || self.does_any_stay(now_ms));
+            let is_leaving = peer.heartbeat.leaving && self.does_any_stay(now_ms);
             if peer.is_down(now_ms) {
                 if is_member {
                     stop.object(format!("the node at {address} is down"));
@@ -164,38 +153,22 @@ impl<T: Controller> Leader<T> {
                 }
                 // It can save only once it knows of its tenure.
                 let is_new = is_member && self.is_present(id, now_ms) && !self.is_in_charge(peer);
-                stop.is_checked &= !(is_new && table.has_tenures());
-            } else if is_older(stop, peer, now_ms) {
-                stop.object(match peer.heartbeat.role {
-                    Role::Node => {
-                        format!("the node at {address} is of an earlier release, which cannot save")
-                    }
-                    Role::Coordinator => format!(
-                        "the coordinator at {address} is of an earlier release, which has to be stopped by itself"
-                    ),
-                });
+                stop.is_checked &= !is_new;
             } else {
                 stop.is_checked = false;
             }
         }
-        let is_final = table.has_tenures() || table.is_parked() || table.members.is_empty();
-        if stop.progress.phase == Phase::Preparing
-            && stop.is_checked
-            && is_final
-            && self.proposal.is_none()
-        {
-            (stop.progress.phase, stop.progress.is_sealing) = (Phase::Saving, table.has_tenures());
+        if stop.progress.phase == Phase::Preparing && stop.is_checked && self.proposal.is_none() {
+            (stop.progress.phase, stop.progress.is_sealing) = (Phase::Saving, true);
         } else if stop.idle_ms >= STUCK_MS {
-            stop.fail(
-                "slots are still between two primaries, or no table can be decided".to_owned(),
-            );
+            stop.fail("a member does not answer, or no table can be decided".to_owned());
         }
     }
 
     /// Waits until all snapshots are on disk.
-    fn check_saves(&mut self, stop: &mut Stop, now_ms: u64) {
+    fn check_saves(&self, stop: &mut Stop, now_ms: u64) {
         let table = self.decider.table();
-        let epoch = if table.has_tenures() { stop.progress.number.into() } else { table.epoch };
+        let epoch = u64::from(stop.progress.number);
         let has_saved =
             |id| stop.answers.get(&id).is_some_and(|it| it.epoch == epoch && it.is_saved);
         let is_saving = |id| {
@@ -214,7 +187,7 @@ impl<T: Controller> Leader<T> {
             Some(&stream.standby).filter(|it| has_saved(it.id) || is_saving(it.id))
         };
         let holders: Vec<Member> =
-            self.holders().into_iter().map(|it| stand_in(it).unwrap_or(it).clone()).collect();
+            table.primaries().map(|it| stand_in(it).unwrap_or(it).clone()).collect();
         let progress = &mut stop.progress;
         (progress.nodes, progress.saved_nodes) = (holders.len(), 0);
         (progress.keys, progress.saved_keys) = (0, 0);
@@ -233,7 +206,6 @@ impl<T: Controller> Leader<T> {
             } else if let Some(failure) = answer.failure {
                 stop.object(format!("the node at {address} cannot save: {failure}"));
             } else if self.is_lost(id, now_ms) {
-                self.parking.unsaved.insert(id);
                 stop.object(format!("the node at {address} is down"));
             } else if stop.idle_ms >= STUCK_MS {
                 stop.object(format!("the node at {address} makes no progress with saving"));
@@ -257,14 +229,5 @@ impl<T: Controller> Leader<T> {
             stop.progress.problems.extend(running);
             stop.progress.phase = Phase::Stopped;
         }
-    }
-}
-
-/// Returns whether a member that has not answered is of a release that never will.
-fn is_older(stop: &mut Stop, peer: &Peer, now_ms: u64) -> bool {
-    let (id, beat) = (peer.heartbeat.id, peer.heartbeat.beat);
-    peer.was_heard() && {
-        let (first, asked_ms) = *stop.asked.entry(id).or_insert((beat, now_ms));
-        beat.abs_diff(first) >= UNANSWERED.0 && peer.heard_ms >= asked_ms + UNANSWERED.1
     }
 }

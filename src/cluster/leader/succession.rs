@@ -8,7 +8,7 @@
 //! Slots that were about to move still do, to the same members, because these have some or all of their keys.
 
 use super::super::rules::{GroupRule, holds};
-use super::{Action, Controller, Leader, Peer, Release};
+use super::{Action, Controller, Leader, Peer};
 use crate::cluster::protocol::message::Heartbeat;
 
 impl<T: Controller> Leader<T> {
@@ -34,7 +34,7 @@ impl<T: Controller> Leader<T> {
             }
             leader.peers.insert(id, peer);
         }
-        leader.releases = leader.unsettled();
+        leader.releases = leader.unconfirmed_gifts();
         for (&id, peer) in &leader.peers {
             if let Some(copied) = &peer.heartbeat.copied {
                 leader.moves.note(leader.decider.table(), id, copied);
@@ -50,25 +50,5 @@ impl<T: Controller> Leader<T> {
     pub(crate) fn renew(&mut self) -> Vec<Action> {
         self.news_to(|_| true);
         std::mem::take(&mut self.actions)
-    }
-
-    /// Returns the slots between two primaries. If the table does not say who had them, every member has to confirm the
-    /// table that took them.
-    pub(super) fn unsettled(&self) -> Vec<Release> {
-        let table = self.decider.table();
-        if table.has_tenures() {
-            return self.unconfirmed_gifts();
-        }
-        let mut releases = Vec::new();
-        for (slots, slot) in table.slots.iter().filter(|(_, slot)| slot.primary.is_none()) {
-            for member in table.members.values() {
-                let peer = self.peers.get(&member.id);
-                if peer.is_none_or(|peer| peer.heartbeat.epoch < slot.since) {
-                    let (slots, from, epoch) = (slots.clone(), member.id, slot.since);
-                    releases.push(Release { slots, from, epoch });
-                }
-            }
-        }
-        releases
     }
 }

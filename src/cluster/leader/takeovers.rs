@@ -13,7 +13,7 @@ use crate::cluster::failover::pairs::Stream;
 #[derive(Clone, Copy, PartialEq)]
 enum Change {
     InSync,
-    /// Whether the standby keeps a log. It also has a directory, which an earlier release has not recorded.
+    /// Whether the standby keeps a log. It also has a directory.
     Saves(bool),
     Revoke,
     /// The primary is lost.
@@ -105,7 +105,7 @@ impl<T: Controller> Leader<T> {
         } else if stream.is_switching {
             let has_halted = self.is_in_charge(primary) || !self.rules.halt;
             if standby.is_some() { has_halted.then_some(Change::Swap) } else { None }
-        } else if let Some(standby) = standby.filter(|_| self.records_tenures())
+        } else if let Some(standby) = standby
             && (standby.saves() && !stream.standby_saves || standby.logs() != stream.standby_logs)
         {
             Some(Change::Saves(standby.logs()))
@@ -128,7 +128,7 @@ impl<T: Controller> Leader<T> {
         let primary = self.primary_fate(id, now_ms);
         if !self.has_heir(id, now_ms) {
             let is_leaving = standby.is_some_and(|it| it.heartbeat.leaving && !it.is_down(now_ms));
-            let is_free = self.is_restarted(id) || self.records_tenures() && is_leaving;
+            let is_free = self.is_restarted(id) || is_leaving;
             // The stream says that the standby's copy is current, and is to be awaited after another crash.
             let is_needed = stream.is_in_sync && standby.is_some_and(|it| self.copy(it).is_some());
             return (is_free && !is_needed).then_some(Change::Revoke);
@@ -159,10 +159,8 @@ impl<T: Controller> Leader<T> {
     ) {
         let Some(standby) = self.peers.get(&stream.standby.id) else { return };
         next.promote(number, standby.member(), stream.number, is_planned);
-        if next.has_tenures() {
-            next.begin_tenure(number, standby.process(), stream.number);
-            standby.file().into_iter().for_each(|file| next.note_gap(number, file, true));
-        }
+        next.begin_tenure(number, standby.process(), stream.number);
+        standby.file().into_iter().for_each(|file| next.note_gap(number, file, true));
         if let Some(former) = self.peers.get(&primary.id).filter(|_| is_planned) {
             let reverse = new_stream(next.epoch, standby, former);
             next.set_stream(number, Some(reverse));
@@ -194,27 +192,10 @@ impl<T: Controller> Leader<T> {
         peer.report.is_some() && peer.heartbeat.epoch >= since && !self.is_restarted(id)
     }
 
-    /// Returns what slots between two primaries wait for: any member that is not in charge yet may have their keys.
+    /// Returns what slots between two primaries wait for: their last primary, unless that is `lost`.
     pub(super) fn awaited(&self, lost: &[NodeId]) -> Vec<Release> {
-        let (table, mut releases) = (self.decider.table(), self.releases.clone());
-        if table.has_tenures() {
-            releases = self.unconfirmed_gifts();
-            releases.retain(|release| !lost.contains(&release.from));
-            return releases;
-        }
-        if !table.has_pairs() || !self.rules.inherit {
-            return releases;
-        }
-        for &Member { id: from, .. } in table.members.values().filter(|it| !lost.contains(&it.id)) {
-            if !self.peers.get(&from).is_some_and(|peer| self.is_in_charge(peer)) {
-                let unowned = table.slots.iter().filter(|(_, slot)| slot.primary.is_none());
-                releases.extend(unowned.map(|(slots, slot)| Release {
-                    slots,
-                    from,
-                    epoch: slot.since,
-                }));
-            }
-        }
+        let mut releases = self.unconfirmed_gifts();
+        releases.retain(|release| !lost.contains(&release.from));
         releases
     }
 

@@ -9,11 +9,12 @@ use super::*;
 use crate::cluster::protocol::message::{Copied, Grant, Heartbeat, Role};
 use std::ops::Range;
 
+mod conversion;
 mod departures;
 mod handover;
-mod parking;
 mod pauses;
 mod standbys;
+mod stops;
 mod succession;
 
 /// The share of a node that joins two others.
@@ -30,6 +31,7 @@ fn with_one_primary() -> Table {
     let mut table = Table { epoch: 5, ..Table::default() };
     let number = table.admit(Member { id: id(1), address: "h:1".to_owned(), capacity: 1 << 30 });
     table.set_primary(0..16384, Some(number));
+    table.begin_tenure(number, (1, false, false), 0);
     table
 }
 
@@ -41,10 +43,10 @@ struct Tester {
 
 impl Tester {
     fn new(table: Table) -> Self {
-        Tester {
-            leader: Leader::new(FileController::with_table(table, 0), STEP_SLOTS, 0),
-            beats: 0,
-        }
+        let mut leader = Leader::new(FileController::with_table(table, 0), STEP_SLOTS, 0);
+        // Slots wait for a silent node only until its lease has ended.
+        leader.set_timeouts(0, 0);
+        Tester { leader, beats: 0 }
     }
 
     /// Creates one with members 1 and 2 that have leases, at [`BEGIN`].
@@ -54,10 +56,7 @@ impl Tester {
             tester.beat_all(time, 1..3);
         }
         tester.write(BEGIN);
-        let epoch = tester.table().epoch;
-        (1..3).for_each(|node| {
-            drop(tester.beat_with(BEGIN, node, |heartbeat| heartbeat.epoch = epoch))
-        });
+        tester.confirm_all(BEGIN, 1..3);
         assert_eq!(tester.table().shares().into_values().collect::<Vec<_>>(), [8192, 8192]);
         tester
     }
@@ -115,6 +114,12 @@ impl Tester {
         nodes.for_each(|node| drop(self.beat(now_ms, node)));
     }
 
+    /// Sends heartbeats of nodes that have the current table.
+    fn confirm_all(&mut self, now_ms: u64, nodes: Range<u8>) {
+        let epoch = self.table().epoch;
+        nodes.for_each(|node| drop(self.beat_with(now_ms, node, |it| it.epoch = epoch)));
+    }
+
     /// Creates one with a third member, for which the others have copied nothing yet, and returns the time.
     fn with_a_third() -> (Self, u64) {
         let mut tester = Tester::with_two();
@@ -124,6 +129,7 @@ impl Tester {
             assert_eq!([1, 2].map(|node| tester.copy(now, node, false)), [0, 0]);
         }
         assert_eq!(tester.table().members.len(), 3);
+        tester.confirm_all(joined, 3..4);
         (tester, joined)
     }
 
@@ -184,7 +190,7 @@ fn joins_wait_for_others() {
 fn a_slot_moves_when_it_was_given_up() {
     let mut tester = Tester::with_two();
     let now = BEGIN + 10 + DEBOUNCE_MS;
-    (BEGIN + 10..=now).step_by(200).for_each(|now| tester.beat_all(now, 1..4));
+    (BEGIN + 10..=now).step_by(200).for_each(|now| tester.confirm_all(now, 1..4));
     let actions = tester.write(now);
     assert!(actions.iter().any(|action| matches!(action, Action::News(..))));
     assert_eq!(tester.leader.releasing(), usize::from(THIRD));
@@ -254,10 +260,14 @@ fn who_loses_slots_gets_no_lease_while_that_is_decided() {
 fn a_new_life_gets_a_lease_when_that_of_the_last_one_has_ended() {
     let mut tester = Tester::with_two();
     let reborn = |heartbeat: &mut Heartbeat| heartbeat.incarnation = 2;
-    assert_eq!(tester.beat_with(BEGIN + 100, 1, reborn), None);
+    assert_eq!(tester.beat_with(BEGIN + 100, 1, reborn).unwrap().lease_ms, 0);
+    tester.write(BEGIN + 100);
     assert_eq!(tester.beat(BEGIN + 200, 1), None, "the last life is over");
     assert_eq!(tester.beat_with(BEGIN + LEASE_MS + MARGIN_MS - 1, 1, reborn), None);
-    assert!(tester.beat_with(BEGIN + LEASE_MS + MARGIN_MS, 1, reborn).is_some());
+    assert_eq!(
+        tester.beat_with(BEGIN + LEASE_MS + MARGIN_MS, 1, reborn).unwrap().lease_ms,
+        LEASE_MS
+    );
 }
 
 #[test]
@@ -356,7 +366,11 @@ fn a_node_that_restarts_at_another_address_keeps_its_slots() {
         let grant = tester.beat_with(now, 1, |heartbeat| {
             (heartbeat.incarnation, heartbeat.address) = (2, "h:9".to_owned());
         });
-        assert_eq!(grant.is_some(), now >= BEGIN + LEASE_MS + MARGIN_MS, "{now}");
+        assert_eq!(
+            grant.is_some_and(|it| it.lease_ms > 0),
+            now >= BEGIN + LEASE_MS + MARGIN_MS,
+            "{now}"
+        );
         tester.beat(now, 2);
         tester.write(now);
     }
@@ -370,7 +384,8 @@ fn a_member_of_a_full_table_can_move_to_another_address() {
     for number in 1..NODES_MAX as u64 {
         let mut id = NodeId::default();
         id.0[..8].copy_from_slice(&number.to_be_bytes());
-        table.admit(Member { id, address: "h:1".to_owned(), capacity: 1 });
+        let number = table.admit(Member { id, address: "h:1".to_owned(), capacity: 1 });
+        table.begin_tenure(number, (1, false, false), 0);
     }
     let mut tester = Tester::new(table);
     for now in (0..BEGIN + 400).step_by(400) {

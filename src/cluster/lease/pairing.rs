@@ -139,16 +139,9 @@ impl Lease {
         });
         match *duty {
             Duty::Receive { stream, .. } | Duty::Promote { stream } => {
-                let takeover = table.number(id).and_then(|number| table.takeovers(number).last());
                 // The takeover stays in the table after another process with this id has served the slots, so only
-                // the tenure shows that the keys are still valid. A takeover below feature level 2 has no tenure: the
-                // first one follows later, and names no stream.
-                let is_unchanged = [0, table.admission_of(id)].contains(&self.basis);
-                let predates_tenures =
-                    !last.has_tenures() || self.promotion.is_some() && is_unchanged;
-                let is_heir = self.is_heir(table, stream)
-                    || predates_tenures && takeover.is_some_and(|it| it.stream == stream);
-                self.promotion = is_heir.then_some(stream);
+                // the tenure shows that the keys are still valid.
+                self.promotion = self.is_heir(table, stream).then_some(stream);
             }
             // Its standby may have changed the keys, under the same `since`.
             Duty::Send { .. } if self.rules.depose && table.number(id) != last.number(id) => {

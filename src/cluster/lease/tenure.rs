@@ -195,9 +195,9 @@ impl Lease {
         }
         let since = self.table.tenure_of(self.identity.id).map_or(0, |tenure| tenure.since);
         let last_since = std::mem::replace(&mut self.basis, since);
-        // A member without a tenure so far has had its keys since before the feature level was raised. Any other node
-        // may have missed the tenure of another process with its id, which has outdated the keys that were copied here.
-        let was_no_member = last.has_tenures() && last.number(self.identity.id).is_none();
+        // A node that was no member may have missed the tenure of another process with its id, which has outdated the keys
+        // that were copied here.
+        let was_no_member = last.number(self.identity.id).is_none();
         let starts_empty = last_since != 0 || was_no_member && self.promotion.is_none();
         if since != last_since && starts_empty && self.rules.lineage {
             (self.held, self.report.kept, self.readmitted) = (SlotRuns::new(0), Vec::new(), since);

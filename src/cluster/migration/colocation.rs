@@ -45,9 +45,7 @@ pub(crate) struct Proposal {
     pub(crate) id: u32,
     /// As [`Rules`](crate::slot::Rules) writes them.
     pub(crate) rules: String,
-    /// Only an earlier release sets or reads it.
-    pub(crate) is_final: bool,
-    /// `None` from an earlier release, which moves no keys.
+    /// `None` if it was stored below feature level 2. The leader drops such a proposal.
     pub(crate) stage: Option<Stage>,
     /// The table under which keys are copied.
     pub(crate) epoch: Epoch,
@@ -65,9 +63,6 @@ pub(crate) enum Vote {
     Busy,
     /// There are too many keys, or a node has no memory for them.
     TooLarge,
-    /// Only an earlier release says these two.
-    HasKeys,
-    InUse,
 }
 
 /// What the heartbeats of a member say for the rules.

@@ -3,7 +3,6 @@
 use super::super::rules::Rules;
 use crate::cluster::failover::tenures::Source;
 use crate::config::Recovery;
-use crate::feature::Feature;
 use std::ops::Range;
 
 /// The size of a world, and what can happen in it.
@@ -29,8 +28,6 @@ pub(super) struct Config {
     pub(super) disk_us: u64,
     /// Whether requests may stall within a node.
     pub(super) stalls: bool,
-    /// The cluster's feature level.
-    pub(super) level: u16,
     /// `cluster-node-timeout` and `resume-timeout`.
     pub(super) timeouts_us: (u64, u64),
     /// Whether nodes have directories for snapshots.
@@ -42,21 +39,12 @@ pub(super) struct Config {
     pub(super) rules: Rules,
     /// Rule of the node's server: check the lease again before a reply.
     pub(super) recheck: bool,
-    /// Rule of the node's driver: keep copied keys only if nobody else has owned the slot since the copy was completed.
-    pub(super) ticket: bool,
     /// Rule of the leader's driver: a table is on disk before it takes effect.
     pub(super) durable: bool,
     /// Rule of the node's driver: it stops serving before it writes its final snapshot.
     pub(super) seal: bool,
     /// Rule of the node's driver: it refuses the keys of a stopping server rather than evict others.
     pub(super) refuse: bool,
-}
-
-impl Config {
-    /// Returns whether handovers are confirmed, and slots come back otherwise.
-    pub(super) fn gives_back(&self) -> bool {
-        self.pairs.standbys > 0 || Feature::Terms.is_on_at(self.level)
-    }
 }
 
 /// The logs of a world.

@@ -91,10 +91,7 @@ impl World {
             let before = leader.decider().table().clone();
             self.trace(|| describe(next, &self.slots));
             self.note_losses(&before, next);
-            match before.has_tenures() {
-                true => self.note_ended_tenures(&before, next),
-                false => self.note_unprotected(&before, next),
-            }
+            self.note_ended_tenures(&before, next);
         }
         for action in actions {
             let (to, message) = match action {

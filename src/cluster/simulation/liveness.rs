@@ -27,7 +27,6 @@ fn config() -> Config {
         restart_us: 4 * SECOND,
         faults: false,
         stalls: false,
-        level: 2,
         timeouts_us: (15 * SECOND, 60 * SECOND),
         saves: false,
         refuse: true,
@@ -37,7 +36,6 @@ fn config() -> Config {
         pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,
         recheck: true,
-        ticket: true,
         durable: true,
         disk_us: 8000,
     }

@@ -90,7 +90,6 @@ fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
     let (always, plot) = (seed.is_multiple_of(2), seed / 2 % 8);
     let source = Some(if always { Source::SyncedLog } else { Source::Log });
     let mut config = Config {
-        level: 2,
         saves: true,
         logs: Logs { source, always, ..Logs::NONE },
         duration_us: 30 * SECOND,

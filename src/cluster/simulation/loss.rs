@@ -1,9 +1,9 @@
 //! Detects avoidable losses: the leader declared a node lost, and with it the keys of its slots, although the node
 //! had no fault; or it gave slots to another node than the one that already had their keys.
 //!
-//! With tenures, the leader may give up keys only if every process and exact snapshot that had them is gone, or the
-//! timeout has passed. Below feature level 2, it may if their node was killed, frozen, cut off or asked to leave; but not
-//! if only the leader itself was paused.
+//! The leader may give up keys only if every process and exact snapshot that had them is gone, or the timeout has passed.
+//! Without a timeout, it may if their node was killed, frozen, cut off or asked to leave; but not if only the leader itself
+//! was paused.
 
 use super::super::{NodeId, Slot, Table};
 use super::world::{Process, World};
@@ -41,9 +41,7 @@ impl World {
         for (key, &slot) in self.slots.iter().enumerate() {
             let Slot { primary, next, .. } = table.slots.get(slot);
             let gives = table.givers().iter().any(|(run, by)| run.contains(&slot) && *by == number);
-            if primary.map_or(!table.has_tenures() || gives || next == Some(number), |primary| {
-                primary == number
-            }) {
+            if primary.map_or(gives || next == Some(number), |primary| primary == number) {
                 self.excuses.push((key, self.now));
             }
         }
@@ -55,25 +53,6 @@ impl World {
             (self.id(self.processes[process].host), self.node(process).lease.table().clone());
         if let Some(number) = table.number(id).filter(|_| !table.is_protected(id)) {
             self.excuse(&table, number);
-        }
-    }
-
-    /// Records members that have failed without a standby in sync, or together with it.
-    pub(super) fn note_unprotected(&mut self, before: &Table, next: &Table) {
-        for (&number, member) in &before.members {
-            let is_replaced =
-                next.takeovers(number).last().is_some_and(|it| it.epoch == next.epoch);
-            let process = self.current[self.host(member.id)];
-            let is_empty =
-                process.is_none_or(|process| self.node(process).lease.table().epoch == 0);
-            let has_failed = is_empty || next.number(member.id).is_none();
-            let is_protected =
-                before.stream(number).filter(|it| it.is_in_sync).is_some_and(|stream| {
-                    next.stream(number).is_some() || self.is_well(self.host(stream.standby.id))
-                });
-            if has_failed && !is_replaced && !is_protected {
-                self.excuse(before, number);
-            }
         }
     }
 
@@ -134,7 +113,8 @@ impl World {
     pub(super) fn note_losses(&mut self, before: &Table, next: &Table) {
         let given_up = before.members.values().filter(|member| next.number(member.id).is_none());
         let mut hosts: Vec<usize> = given_up.map(|member| self.host(member.id)).collect();
-        hosts.retain(|&host| !self.is_leaving[host] && !before.has_tenures());
+        // With a timeout, `note_ended_tenures` is stricter.
+        hosts.retain(|&host| !self.is_leaving[host] && self.config.timeouts_us.0 == 0);
         for (run, slot) in before.slots.iter() {
             let Some(heir) = slot.next.and_then(|number| before.members.get(&number)) else {
                 continue;

@@ -120,7 +120,7 @@ impl World {
     ) {
         let now_ms = self.local_ms(process);
         let actions = act(&mut self.node(process).lease, now_ms);
-        if self.config.gives_back() && self.node(process).sealed.is_none() {
+        if self.node(process).sealed.is_none() {
             self.follow_duty(process);
         }
         for action in actions {
@@ -172,11 +172,11 @@ impl World {
 
     /// Empties slots and lets the new table take effect.
     pub(super) fn settle(&mut self, process: usize, epoch: u64) {
-        let (slots, has_ticket) = (self.slots.clone(), self.config.ticket);
+        let slots = self.slots.clone();
         let settling = self.node(process).settling.as_ref();
         let is_due =
             settling.is_some_and(|(wanted, _, begun)| *wanted == epoch && begun.is_empty());
-        if !is_due || self.config.gives_back() && self.hand_over(process) {
+        if !is_due || self.hand_over(process) {
             return;
         }
         let node = self.node(process);
@@ -194,7 +194,7 @@ impl World {
         for key in 0..slots.len() {
             let Some(taken) = found(&dropped, key) else { continue };
             node.store.remove(&key);
-            let copy = node.copies.remove(&key).filter(|&(epoch, _)| epoch == taken || !has_ticket);
+            let copy = node.copies.remove(&key).filter(|&(epoch, _)| epoch == taken);
             if let Some((_, Some(value))) = copy {
                 node.store.insert(key, value);
             }

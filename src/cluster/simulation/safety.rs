@@ -18,7 +18,6 @@ pub(super) fn config(seed: u64) -> Config {
         restart_us: 300_000,
         faults: true,
         stalls: true,
-        level: if seed % 4 == 3 { 1 } else { 2 },
         timeouts_us: (3_000_000, 6_000_000),
         saves: false,
         logs: super::config::Logs::NONE,
@@ -28,7 +27,6 @@ pub(super) fn config(seed: u64) -> Config {
         pairs: super::config::Pairs::NONE,
         rules: Rules::ALL,
         recheck: true,
-        ticket: true,
         durable: true,
         disk_us: 8000,
     }
@@ -162,10 +160,8 @@ fn no_read_is_stale() {
 #[derive(Clone, Copy, PartialEq)]
 enum For {
     NoStaleRead,
-    /// While moved slots start empty, only acknowledged writes are lost without the rule.
+    /// Without the rule, two nodes serve a slot at once. Reads are seldom stale then, but acknowledged writes are lost.
     OneAtATime,
-    /// Without the rule, keys are lost without need.
-    NoNeedlessLoss,
 }
 
 /// Asserts that histories are wrong without a rule, which `change` removes.
@@ -175,38 +171,50 @@ fn assert_needed(name: &str, what: For, change: impl Fn(&mut Config) + Sync) {
     let wrong = |tally: &Tally| match what {
         For::NoStaleRead => tally.wrong,
         For::OneAtATime => tally.wrong_turn,
-        For::NoNeedlessLoss => tally.wrong_loss,
     };
     while tally.histories < least || tally.histories < 4000 && wrong(&tally) == 0 {
-        // At feature level 2, some rules stand in for others.
-        tally.merge(histories(tally.histories, 100, |config| {
-            config.level = 1;
-            change(config);
-        }));
+        tally.merge(histories(tally.histories, 100, &change));
     }
     println!("{}", tally.line(name));
     assert!(wrong(&tally) > 0, "nothing shows what the rule \"{name}\" is for");
 }
 
+/// Does the same in a cluster that gives a silent node up as soon as its lease has ended. Otherwise, the wait for the node's
+/// keys stands in for the rule in almost all histories.
+fn assert_needed_without_patience(name: &str, what: For, change: impl Fn(&mut Config) + Sync) {
+    assert_needed(name, what, |config| {
+        end_patience(config);
+        change(config);
+    });
+}
+
+fn end_patience(config: &mut Config) {
+    (config.rules.patience, config.timeouts_us) = (false, (0, 0));
+}
+
+/// Otherwise, the histories without patience would show nothing about other rules.
+#[test]
+fn no_read_is_stale_without_patience() {
+    assert_eq!(histories(0, 400, end_patience).first, None);
+}
+
 #[test]
 fn every_rule_is_needed() {
-    use For::{NoNeedlessLoss, NoStaleRead, OneAtATime};
+    use For::{NoStaleRead, OneAtATime};
     assert_needed("table", NoStaleRead, |config| config.rules.table = false);
-    assert_needed("drop", NoStaleRead, |config| config.rules.drop = false);
+    assert_needed_without_patience("drop", NoStaleRead, |config| config.rules.drop = false);
     assert_needed("lease", NoStaleRead, |config| config.rules.lease = false);
     assert_needed("from_send", NoStaleRead, |config| config.rules.from_send = false);
-    assert_needed("margin", NoStaleRead, |config| config.clock_error = 300_000);
-    assert_needed("recheck", NoStaleRead, |config| config.recheck = false);
-    assert_needed("ticket", NoStaleRead, |config| config.ticket = false);
-    assert_needed("floor", NoStaleRead, |config| config.rules.floor = false);
+    assert_needed_without_patience("margin", NoStaleRead, |config| config.clock_error = 300_000);
+    assert_needed_without_patience("recheck", NoStaleRead, |config| config.recheck = false);
+    assert_needed_without_patience("floor", NoStaleRead, |config| config.rules.floor = false);
     assert_needed("settle", OneAtATime, |config| config.rules.settle = false);
-    assert_needed("wait", NoStaleRead, |config| config.rules.wait = false);
-    assert_needed("withhold", NoStaleRead, |config| config.rules.withhold = false);
+    assert_needed_without_patience("wait", NoStaleRead, |config| config.rules.wait = false);
+    assert_needed_without_patience("withhold", NoStaleRead, |config| config.rules.withhold = false);
     assert_needed("incarnation", NoStaleRead, |config| config.rules.incarnation = false);
-    assert_needed("restart", NoStaleRead, |config| config.rules.restart = false);
-    assert_needed("refuse", NoStaleRead, |config| config.rules.refuse = false);
-    assert_needed("pause", NoNeedlessLoss, |config| config.rules.pause = false);
-    assert_needed("filesystem", NoStaleRead, |config| {
+    assert_needed_without_patience("restart", NoStaleRead, |config| config.rules.restart = false);
+    assert_needed("refuse", OneAtATime, |config| config.rules.refuse = false);
+    assert_needed_without_patience("filesystem", OneAtATime, |config| {
         (config.durable, config.disk_us) = (false, 900_000);
     });
 }

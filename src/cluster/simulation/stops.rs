@@ -292,7 +292,6 @@ impl World {
 fn violation(seed: u64, change: impl Fn(&mut Config)) -> Option<String> {
     let is_calm = !seed.is_multiple_of(3);
     let mut config = Config {
-        level: 2,
         saves: true,
         duration_us: 25 * SECOND,
         clients: 4,

@@ -4,7 +4,6 @@ use super::super::{Epoch, SlotSet};
 use super::node::{Copies, Reply, Request, Taken};
 use super::world::{Event, Packet, World};
 use crate::cluster::failover::pairs::{Duty, HeldSlots};
-use crate::feature::Feature;
 use std::collections::{BTreeMap, VecDeque};
 
 /// How long a primary waits for its standby, for that to be filled, and for a next primary.
@@ -104,10 +103,9 @@ impl World {
                 };
             }
             Duty::Receive { ref from, .. } => {
-                let has_backlog = Feature::Terms.is_on_at(self.config.level);
                 let node = self.node(process);
-                node.lease.set_followed(has_backlog.then_some(from.id));
-                if !(has_backlog && had_copy) {
+                node.lease.set_followed(Some(from.id));
+                if !had_copy {
                     (node.store, node.copies) = Default::default();
                 }
                 node.leaving.clear();
@@ -145,11 +143,10 @@ impl World {
         self.journal_key(process, None);
     }
 
-    /// Returns whether the standby has all changes of a key. Releases below feature level 2 cannot tell.
+    /// Returns whether the standby has all changes of a key.
     pub(super) fn is_confirmed(&mut self, process: usize, key: usize) -> bool {
         let Sender { changed, acked, .. } = &self.replication(process).sender;
         [None, Some(key)].iter().all(|key| changed.get(key) <= Some(acked))
-            && Feature::Terms.is_on_at(self.config.level)
     }
 
     pub(super) fn journal_key(&mut self, process: usize, key: Option<usize>) {

@@ -6,7 +6,6 @@ use super::fault::{Fault, KINDS};
 use super::history::{Outcome, lost_writes, out_of_turn, stale_reads};
 use super::safety::from_environment;
 use super::world::{Config, Event, World};
-use crate::feature::Feature;
 
 const SECOND: u64 = 1_000_000;
 /// By then, all standbys are in sync.
@@ -103,8 +102,9 @@ impl World {
         let lost = lost_writes(ops, keys, excuses);
         let lost =
             lost.first().map(|&(write, read)| format!("{:?} misses {:?}", ops[read], ops[write]));
-        let needless = self.needless.first().filter(|_| Feature::Terms.is_on_at(self.config.level));
-        let needless = needless
+        let needless = self
+            .needless
+            .first()
             .map(|(time, host)| format!("host {host} is given up at {time} us, without need"));
         stale
             .or(lost)
@@ -156,31 +156,27 @@ fn no_write_is_lost() {
 fn every_rule_is_needed() {
     // To save time, the search begins at a seed that is known to show it.
     let assert_needed = |name: &str, first: u64, remove: fn(&mut Config)| {
-        let found = (first..first + 4000).find(|&seed| {
-            // At feature level 2, some rules stand in for others.
-            let change = |config: &mut Config| {
-                config.level = 1;
-                remove(config);
-            };
-            violation(seed, change).is_some()
-        });
+        let found = (first..first + 4000).find(|&seed| violation(seed, remove).is_some());
         println!("{name}: seed {found:?}");
         assert!(found.is_some(), "nothing shows what the rule \"{name}\" is for");
     };
-    assert_needed("hold", 5, |config| config.pairs.hold = false);
-    assert_needed("reads", 82, |config| config.pairs.reads = false);
-    assert_needed("sync", 63, |config| config.rules.sync = false);
-    assert_needed("number", 241, |config| config.rules.number = false);
+    assert_needed("hold", 6, |config| config.pairs.hold = false);
+    assert_needed("reads", 95, |config| config.pairs.reads = false);
+    assert_needed("sync", 83, |config| config.rules.sync = false);
+    assert_needed("number", 581, |config| config.rules.number = false);
     assert_needed("revoke", 30, |config| config.pairs.revoke = false);
-    assert_needed("reborn", 3, |config| config.rules.reborn = false);
-    assert_needed("outlast", 3, |config| config.rules.outlast = false);
-    assert_needed("discard", 95, |config| config.pairs.discard = false);
-    assert_needed("depose", 5, |config| config.rules.depose = false);
-    assert_needed("halt", 22, |config| config.rules.halt = false);
+    assert_needed("outlast", 107, |config| config.rules.outlast = false);
+    assert_needed("discard", 108, |config| config.pairs.discard = false);
+    // The rule *lineage* stands in for *depose*, so this history is wrong only without both.
+    assert_eq!(violation(96, |config| config.rules.lineage = false), None);
+    assert_needed("depose", 96, |config| {
+        (config.rules.lineage, config.rules.depose) = (false, false)
+    });
+    assert_needed("halt", 112, |config| config.rules.halt = false);
     assert_needed("receipt", 92, |config| config.pairs.receipt = false);
-    assert_needed("told", 1423, |config| config.pairs.told = false);
-    assert_needed("back", 6, |config| config.rules.back = false);
-    assert_needed("inherit", 6, |config| config.rules.inherit = false);
+    assert_needed("told", 1995, |config| config.pairs.told = false);
+    assert_needed("back", 19, |config| config.rules.back = false);
+    assert_needed("inherit", 19, |config| config.rules.inherit = false);
 }
 
 #[test]

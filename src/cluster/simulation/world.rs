@@ -509,7 +509,6 @@ impl World {
                 let file = self.files.last().cloned().unwrap_or_default();
                 let decider = FileController::with_table(file, self.rng.u64(..));
                 let mut leader = Leader::with_rules(decider, self.step_slots, now_ms, rules);
-                leader.set_level(self.config.level);
                 leader.set_recovery(self.config.logs.recovery);
                 leader.set_timeouts(
                     self.config.timeouts_us.0 / 1000,

@@ -206,7 +206,7 @@ impl Warning {
             "start what is down, or remove it with `larder cluster leave` if it is gone for good. If nothing is down, \
              give each `larder server` --replicas 1, or start a `larder node` with --standby"
         } else {
-            "if that lasts, check that the feature level is at least 1, and that the spare standby has over half the \
+            "if that lasts, check that the spare standby has over half the \
              maxmemory of the primary, and a port that the primary can reach"
         };
         let primaries = list(alone.map(|pair| pair.primary.as_str()).collect());

@@ -8,10 +8,8 @@ use crate::command::row::Context;
 use crate::command::users::{replace, require_password};
 use crate::config::file::{FILE, with_path};
 use crate::config::{
-    Access, Config, Effect, Kind, LOG_NEEDS_LEVEL, PARAMS, Param, Scope, Setting, Trait,
-    asks_for_log, find_named,
+    Access, Config, Effect, Kind, PARAMS, Param, Scope, Setting, Trait, find_named,
 };
-use crate::feature::Feature;
 use crate::glob::Pattern;
 use crate::logging;
 use crate::resp::{Args, Error, Reply};
@@ -109,7 +107,7 @@ pub(crate) fn set(
 /// Sets parameters of a member, and makes them take effect. In `larder server`, those that the cluster does not store
 /// hold for the whole process, whichever of its ports got the request.
 pub(crate) fn reconfigure(server: &Server, mut changes: Vec<(&Param, &str)>) -> Result<(), Error> {
-    check_level(server, &mut changes)?;
+    check_uniform(server, &mut changes)?;
     if server.process.is_server() {
         let own = changes.extract_if(.., |(param, _)| param.is_of_cluster()).collect();
         reconfigure_process(&server.process, &changes)?;
@@ -134,7 +132,7 @@ pub(crate) fn reconfigure_process(
         };
         let mut own = changes.to_vec();
         own.retain(|(param, value)| is_own(&member, param) && !(is_inner && is_kept(param, value)));
-        check_level(&member, &mut own)?;
+        check_uniform(&member, &mut own)?;
         apply(&member, own, true)?;
     }
     if let Some((sentinel, coordinator)) = process.sentinel().zip(coordinator) {
@@ -145,24 +143,15 @@ pub(crate) fn reconfigure_process(
     Ok(())
 }
 
-/// Refuses changes that need a cluster or a higher feature level. Removes those that only the cluster makes.
-fn check_level(server: &Server, changes: &mut Vec<(&Param, &str)>) -> Result<(), Error> {
+/// Refuses changes of the parameters that only the cluster sets, and removes those that change nothing.
+fn check_uniform(server: &Server, changes: &mut Vec<(&Param, &str)>) -> Result<(), Error> {
     for (param, value) in changes.extract_if(.., |(param, _)| param.is_uniform()) {
         let reason = match server.cluster_handle() {
             _ if param.normalize(value) == Ok(server.value_in_force(param)) => continue,
             None => "it needs a cluster, not a fixed list or a node on its own",
-            Some(_) if !server.metadata.supports(Feature::Metadata) => {
-                "raise the feature level first, by `larder cluster upgrade`"
-            }
             Some(_) => "it holds for the whole cluster: set it at a coordinator, outside MULTI",
         };
         return Err(failed(param.name, reason));
-    }
-    let logs = changes.iter().find(|(param, value)| asks_for_log(param, value));
-    if let Some((param, _)) = logs.filter(|_| {
-        server.cluster_handle().is_some() && !server.metadata.supports(Feature::AppendOnlyFiles)
-    }) {
-        return Err(failed(param.name, LOG_NEEDS_LEVEL));
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 use super::larder::number;
 use crate::command::options::imported_form;
 use crate::command::row::Context;
-use crate::command::types::extensions::check_level;
 use crate::dump::{Assembly, Limits, OwnedValue, Unreadable};
 use crate::feature::Feature;
 use crate::resp::{Args, Error, Reply};
@@ -143,7 +142,6 @@ fn put(
     value: OwnedValue,
     expires_at: u64,
 ) -> Result<(), Error> {
-    check_level(cx, value.value())?;
     let expires_at = from_unix(expires_at);
     if (1..=cx.now()).contains(&expires_at) {
         cx.keyspace.remove(key);

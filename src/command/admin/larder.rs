@@ -48,7 +48,7 @@ pub(crate) fn stats(
 
 /// `LARDER AWAIT number db <list key [age] | zset key [age] | string key | entry key id | group key name>`: requests the message
 /// `+READY number` as soon as the key has something for a client that is blocked at a coordinator ([`Awaited`]). Numbers
-/// increase; with an earlier one, the client keeps its turn. From feature level 4 on, `age` may say instead for how many
+/// increase; with an earlier one, the client keeps its turn. `age` may say instead for how many
 /// microseconds the client has waited.
 pub(crate) fn await_key(
     cx: &mut Context<'_, '_>,

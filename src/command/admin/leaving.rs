@@ -147,9 +147,6 @@ pub(crate) fn remove_node(
     // Locked until the end, so that two requests at the same time cannot remove the last two nodes.
     let mut leavers = cluster.leavers.lock();
     let (view, now) = (cluster.view(), now_ms());
-    if view.table.is_parked() {
-        return Err(Error::new("ERR no node can leave while the cluster stops or starts"));
-    }
     let name = String::from_utf8_lossy(args.at(2));
     let machines = cluster.machines();
     if is_gone(&machines, args.at(2)) {
@@ -287,7 +284,7 @@ fn awaited(view: &View, wanted: &str) -> Option<NodeId> {
     };
     let found: Vec<_> = down.filter(is_meant).collect();
     match found[..] {
-        [primary] if view.table.has_tenures() => Some(primary.id),
+        [primary] => Some(primary.id),
         _ => None,
     }
 }

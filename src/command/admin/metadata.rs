@@ -6,14 +6,11 @@ use crate::cluster::metadata::Edit;
 use crate::command::is_logging;
 use crate::command::row::Context;
 use crate::command::users::password_change;
-use crate::config::{Kind, Param, Setting, Trait, asks_for_log, find, parse_size};
+use crate::config::{Kind, Param, Setting, asks_for_log, find};
 use crate::feature::{Feature, LEVEL};
 use crate::resp::{Args, Error, Reply};
 use crate::state::{Role, Server};
 use crate::store::Policy;
-
-pub(crate) const NOT_UPGRADED: &str = "ERR this cluster stores no users or settings yet: when all members run this \
-                                       release, raise its feature level by `larder cluster upgrade`";
 
 /// The parameters of this server alone in a CONFIG SET that the cluster may still refuse.
 #[derive(Default)]
@@ -98,11 +95,7 @@ pub(crate) fn edit(
 /// nodes would ignore them.
 pub(crate) fn check_features(server: &Server, changes: &[(&Param, &str)]) -> Result<(), Error> {
     for &(param, value) in changes {
-        if param.has(Trait::Exempts) && !value.is_empty() {
-            server.check_feature(Feature::Exemptions, "exempt keys")?;
-        } else if Setting::Maxdisk.is(param) && parse_size(value) != Some(0) {
-            server.check_feature(Feature::DiskTier, "values on disk")?;
-        } else if Setting::MaxmemoryPolicy.is(param)
+        if Setting::MaxmemoryPolicy.is(param)
             && value.eq_ignore_ascii_case(Policy::VolatileStringsLru.name())
         {
             server.check_feature(Feature::LastingKeys, "keys that are exempt by their type")?;
@@ -113,7 +106,7 @@ pub(crate) fn check_features(server: &Server, changes: &[(&Param, &str)]) -> Res
 
 /// Returns the edit that stores the values of a CONFIG SET, if the cluster is to store any.
 fn edit_of(server: &Server, changes: &[(&Param, &str)]) -> Option<Edit> {
-    if server.role == Role::Node || !server.metadata.supports(Feature::Metadata) {
+    if server.role == Role::Node || server.cluster_handle().is_none() {
         return None;
     }
     let stored = changes.iter().filter(|(param, _)| param.is_of_cluster());

@@ -1,25 +1,9 @@
 //! What the commands of all registered types share.
 
-use super::streams::claiming::check_claiming;
-use crate::collections::Collection;
 use crate::command::row::Context;
 use crate::extensions::Extension;
 use crate::resp::Error;
-use crate::store::{AnyObject, Leaves, ValueRef};
-
-/// Refuses a value that some member of the cluster may be unable to read. A journal is exempt: its sender has checked,
-/// and a node replays its log before it knows the feature level.
-pub(crate) fn check_level(cx: &Context<'_, '_>, value: ValueRef<'_>) -> Result<(), Error> {
-    match value {
-        ValueRef::Extension(it) if !cx.session.is_import() => {
-            cx.server.check_level_of(it.extension_type())
-        }
-        ValueRef::Collection(Collection::Stream(stream)) if stream.has_released() => {
-            check_claiming(cx)
-        }
-        _ => Ok(()),
-    }
-}
+use crate::store::{AnyObject, Leaves};
 
 /// Sets a key, which expires at `expires_at` unless that is 0. The caller has made room.
 pub(super) fn put(
@@ -29,7 +13,6 @@ pub(super) fn put(
     expires_at: u64,
 ) -> Result<(), Error> {
     let object = AnyObject::Extension(Box::new(value));
-    check_level(cx, object.value())?;
     Ok(cx.keyspace.put_any(key, object, expires_at)?)
 }
 

@@ -94,7 +94,6 @@ async fn ask_nodes(cluster: &Arc<ClusterHandle>, patience: Duration) -> Result<M
             let (cluster, node) =
                 (cluster.clone(), Peer { id: node.id, addr: node.address.clone() });
             spawn_local(async move {
-                // Nodes of an earlier release refuse the name of the section about compression.
                 let request = ArgsBuf::build(&[b"LARDER", b"STATS", b"JSON"]);
                 let answer = ask(&cluster, &node, &encoded(request.args()), patience).await;
                 (node, answer.and_then(|answer| report(&answer.reply)))

@@ -9,7 +9,6 @@ use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::{Planned, Stop};
 use crate::coordinator::router::Router;
-use crate::feature::Feature;
 use crate::filesystem::deferred;
 use crate::resp::{Args, ArgsBuf, Error, ErrorCode, Output, Reply, raw};
 use crate::search::{self, Definition, Known, Schema, Wanted};
@@ -163,16 +162,6 @@ impl Task {
         let definition = Definition::new(args)?;
         let schema = Schema::parse(&definition.arguments)?;
         self.check_prefixes(&schema)?;
-        let (feature, what) = match schema.has_fields_like_options {
-            true => (Feature::FieldsNamedLikeOptions, "fields that are named like options"),
-            false => (Feature::Search, "indexes"),
-        };
-        if !self.server().metadata.supports(feature) {
-            return Err(Error::from(format!(
-                "ERR {what} need feature level {}: when all members run this release, run `larder cluster upgrade`",
-                feature.level()
-            )));
-        }
         edit(self.server(), Edit::CreateIndex(definition)).await
     }
 

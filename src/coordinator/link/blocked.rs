@@ -5,7 +5,6 @@ use super::waiters::{Delegations, Waiters};
 use crate::coordinator::backend::control::Control;
 use crate::coordinator::backend::handshake::{Opening, connect};
 use crate::coordinator::backend::side::Side;
-use crate::feature::Feature;
 use crate::resp::{Proto, Socket};
 use crate::server::descriptors::Purpose;
 use crate::server::sleep;
@@ -75,12 +74,9 @@ impl BlockedLink {
     }
 
     /// Returns whether the node must know the connection as a link, which it needs for delegations. There are none in a
-    /// fixed list, or below feature level 1.
+    /// fixed list.
     fn needs_link(&self) -> bool {
-        let control = self.control();
-        !self.delegations.is_empty()
-            || control.node().id.is_some()
-                && control.server.metadata.supports(Feature::DelegatedPops)
+        self.control().node().id.is_some()
     }
 
     /// Keeps the node connected while clients wait.

@@ -12,7 +12,6 @@ use super::{Link, State};
 use crate::cluster::failover::records::{Remedy, Unanswered, remedies};
 use crate::command::{Group as Family, flag, lookup};
 use crate::coordinator::backend::handshake::{converse, text_of, within};
-use crate::feature::Feature;
 use crate::net::Stream;
 use crate::resp::raw::{encode_error, text};
 use crate::resp::{Decoder, ErrorCode, Limits};
@@ -67,14 +66,10 @@ fn is_awaited(request: &InFlight<Target>) -> bool {
 }
 
 impl Link {
-    fn wants_records(&self) -> bool {
-        self.has_pairs.get() && self.control.server.metadata.supports(Feature::CompletionRecords)
-    }
-
     /// Registers the connection for completion records, if that is due.
     #[inline]
     pub(super) fn register(&self) {
-        if self.wants_records() && self.state.get() == State::Up {
+        if self.has_pairs.get() && self.state.get() == State::Up {
             self.wire.queue.borrow_mut().register();
         }
     }
@@ -125,7 +120,7 @@ impl Link {
         stream: &mut Stream,
         term: u64,
     ) -> Result<Option<Bytes>> {
-        let is_suspect = self.wants_records() && self.attempts.get() > 1 && self.may_hold();
+        let is_suspect = self.has_pairs.get() && self.attempts.get() > 1 && self.may_hold();
         let Some(id) = self.uncertain_id().or(is_suspect.then_some(0)) else { return Ok(None) };
         let mut request = BytesMut::new();
         Verb::Report.encode(&mut request, id, 0);

@@ -13,16 +13,8 @@ fn replies(client: &mut Client, count: usize) -> Vec<String> {
 }
 
 /// Requests that need a node.
-const LINES: [&str; 8] = [
-    "GET k",
-    "MGET a b",
-    "DBSIZE",
-    "SCAN 0",
-    "FLUSHALL",
-    "CONFIG SET maxmemory 1mb",
-    "SCRIPT KILL",
-    "PSUBSCRIBE a*",
-];
+const LINES: [&str; 7] =
+    ["GET k", "MGET a b", "DBSIZE", "SCAN 0", "FLUSHALL", "SCRIPT KILL", "PSUBSCRIBE a*"];
 
 #[test]
 fn requests_wait_for_the_first_table() {

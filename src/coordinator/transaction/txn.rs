@@ -130,8 +130,7 @@ impl Txn {
 
     /// Pauses if a takeover may end this error, and fails with it otherwise.
     async fn outlast(&mut self, error: Error) -> Result<(), Error> {
-        let may_end = self.router.has_pairs() && !self.router.routes().table().is_parked();
-        if may_end && error.kind() == ErrorCode::ClusterDown {
+        if self.router.has_pairs() && error.kind() == ErrorCode::ClusterDown {
             self.await_table().await
         } else {
             Err(error)

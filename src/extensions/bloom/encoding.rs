@@ -10,7 +10,6 @@ use super::filter::{BYTES_MAX, Filter, HASH_64, LAYERS_MAX, Layer};
 use crate::extensions::interface::{
     Assembler, Extension, ExtensionType, Field, FieldWriter, LoadError,
 };
-use crate::feature::Feature;
 use bytes::{Buf, BufMut, TryGetError};
 
 pub(crate) static TYPE: ExtensionType = ExtensionType {
@@ -20,7 +19,6 @@ pub(crate) static TYPE: ExtensionType = ExtensionType {
     module_files: &["redisbloom.so", "libvalkey_bloom.so"],
     prefix: "bf",
     category: "bloom",
-    feature: Feature::BloomFilters,
     rdb_version: 4,
     load,
     assemble: || Box::new(Arriving::default()),

@@ -8,7 +8,6 @@ use super::value::Json;
 use crate::extensions::interface::{
     Assembler, Extension, ExtensionRef, ExtensionType, Field, FieldWriter, LoadError,
 };
-use crate::feature::Feature;
 use std::borrow::Cow;
 
 pub(crate) static TYPE: ExtensionType = ExtensionType {
@@ -18,7 +17,6 @@ pub(crate) static TYPE: ExtensionType = ExtensionType {
     module_files: &["rejson.so", "librejson.so", "libjson.so"],
     prefix: "json",
     category: "json",
-    feature: Feature::Documents,
     // Both Redis and Valkey read this version.
     rdb_version: 3,
     load,

@@ -3,8 +3,8 @@
 
 use super::super::wire::Request;
 use super::Driver;
+use crate::cluster::now_ms;
 use crate::cluster::stop::{Order, Phase, Progress, Readiness};
-use crate::cluster::{Role, now_ms};
 use crate::membership::network::connections::Connections;
 
 /// Interval at which the leader repeats the progress.
@@ -50,8 +50,7 @@ impl<N: Connections> Driver<N> {
         self.cluster.stop.progress.lock().take_if(|it| it.number == order.number);
         // Without another coordinator, the nodes that got the keys could neither serve them, nor hand them on.
         let saves = self.server.process.saves();
-        let has_tenures = self.follower.table().has_tenures();
-        let is_last = saves && has_tenures && self.network.coordinators().is_empty();
+        let is_last = saves && self.network.coordinators().is_empty();
         if is_last || order.is_forced && self.stop.follows_nodes {
             return self.server.stop();
         }
@@ -95,9 +94,7 @@ impl<N: Connections> Driver<N> {
         } else if self.cluster.stop.phase().is_none_or(|phase| phase == Phase::Failed) {
             return;
         } else if now >= self.stop.heard_ms + UNHEARD_MS {
-            self.fail_stop(
-                "the leader does not answer: it is down, has changed, or is of an earlier release",
-            );
+            self.fail_stop("the leader does not answer: it is down, or has changed");
         }
         self.stop.next_ms = Some(now + INTERVAL_MS);
     }
@@ -107,7 +104,7 @@ impl<N: Connections> Driver<N> {
         let Some(decides) = &mut self.decides else { return };
         let (leader, own) = (&mut decides.leader, self.cluster.id);
         if let Some(error) = &decides.unwritable {
-            leader.cannot_park(format!("the slot table cannot be written: {error}"));
+            leader.cannot_decide(format!("the slot table cannot be written: {error}"));
         }
         leader.note_readiness(own, Readiness { is_ending: true, ..Readiness::default() });
         let Some(progress) = leader.advance_stop(now) else { return };
@@ -116,11 +113,6 @@ impl<N: Connections> Driver<N> {
                 continue;
             }
             self.network.ask(id, Request::Stopping(progress.clone()));
-            let is_older = peer.heartbeat.role == Role::Node && leader.readiness(id).is_none();
-            if is_older && progress.phase >= Phase::Closing {
-                // It has no slots, so it ends soon after the coordinators.
-                self.network.ask(id, Request::Leave);
-            }
         }
         decides.next_ms = 0;
         self.follow_stop(progress);

@@ -9,7 +9,7 @@ use crate::cluster::migration::colocation::planner::{Plan, Planner, Reason, Setb
 use crate::cluster::status::machines::Register;
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
 use crate::config::Setting;
-use crate::feature::{Feature, LEVEL};
+use crate::feature::{LEVEL, LEVEL_MIN};
 use crate::membership::metadata::ballot::{Ballot, Refusal, Step};
 use crate::membership::metadata::edits::edited;
 use crate::membership::metadata::replica::{EDIT_MS, Taken};
@@ -58,6 +58,11 @@ struct Current {
 impl Editor {
     pub(super) fn new(metadata: Metadata, now_ms: u64, from_ms: u64) -> Self {
         Editor { metadata, since_ms: now_ms, from_ms, ..Editor::default() }
+    }
+
+    /// Returns whether the cluster was stopped below the lowest feature level of this release.
+    pub(super) fn must_raise_level(&self) -> bool {
+        self.metadata.stamp.level < LEVEL_MIN
     }
 }
 
@@ -123,7 +128,6 @@ impl<N: Connections> Driver<N> {
         // In a large cluster, the register would be half of each grant. It is repeated for those who have missed a change.
         let is_due = !self.network.is_large()
             || now_ms().saturating_sub(decides.register_ms) % REGISTER_EVERY_MS < LEASE_MS
-            || !stamp.supports(Feature::SparseRegistry)
             || held != stamp
             || grant.update.is_some();
         let is_told = grant.lease_ms == 0 && id != self.cluster.id && is_due;
@@ -144,21 +148,10 @@ impl<N: Connections> Driver<N> {
                 "members of an earlier release are refused at feature level {level}: upgrade {refused}"
             ));
         }
-        let needs = if !Feature::Metadata.is_on_at(level) {
-            "users, stored settings, standbys and transactions across nodes"
-        } else if !Feature::Terms.is_on_at(level) {
-            "keeping the keys of silent or stopped nodes"
-        } else if !Feature::CompletionRecords.is_on_at(level) {
-            "requests that wait out a failover, and voters in several zones"
-        } else if !Feature::Exemptions.is_on_at(level) {
-            "eviction exemptions, values on disk, and subscribers that outlast a failover"
-        } else {
-            "the policy volatile-strings-lru, which evicts no jobs"
-        };
         (level < LEVEL && self.blockers().is_empty()).then(|| {
             format!(
-                "feature level {LEVEL} is available, and is needed for {needs}: raise the level with `larder cluster \
-                 upgrade`. Earlier releases are refused from then on"
+                "feature level {LEVEL} is available, and is needed for the policy volatile-strings-lru, which evicts no \
+                 jobs: raise the level with `larder cluster upgrade`. Earlier releases are refused from then on"
             )
         })
     }
@@ -182,11 +175,8 @@ impl<N: Connections> Driver<N> {
     pub(super) fn take_offer(&mut self, from: NodeId, grant: &Grant, offer: &Offer) -> bool {
         self.cluster.level_advice.lock().clone_from(&offer.advice);
         self.cluster.waits.lock().clone_from(&offer.waits);
-        if from != self.cluster.id
-            && (offer.register.is_some() || !offer.stamp.supports(Feature::SparseRegistry))
-        {
-            // A leader of an earlier release chooses no masters.
-            self.follow_register(offer.register.as_ref().unwrap_or(&Register::default()));
+        if let Some(register) = offer.register.as_ref().filter(|_| from != self.cluster.id) {
+            self.follow_register(register);
         }
         match self.replica.take(grant, offer, self.data.as_ref()) {
             Taken::Same => return true,
@@ -252,7 +242,14 @@ impl<N: Connections> Driver<N> {
         // Their senders have given up.
         editor.queue.retain(|(.., at_ms)| now < at_ms + EDIT_MS);
         let is_idle = editor.queue.is_empty() && editor.current.is_none() && editor.plan.is_none();
-        if is_idle && editor.metadata.proposal.is_some() {
+        if is_idle && editor.must_raise_level() {
+            editor.queue.push_back((
+                self.cluster.id,
+                EditId::default(),
+                Edit::Upgrade(LEVEL_MIN),
+                now,
+            ));
+        } else if is_idle && editor.metadata.proposal.is_some() {
             editor.queue.push_back((self.cluster.id, EditId::default(), Edit::Propose(None), now));
         }
         let is_restore = match editor.plan {
@@ -303,10 +300,7 @@ impl<N: Connections> Driver<N> {
             metadata.proposal.as_ref().is_some_and(|it| it.stage > Some(Stage::Search));
         editor.plan.take_if(|_| is_wanted && !is_under_way);
         let is_free = !is_wanted && editor.current.is_none() && editor.plan.is_none();
-        if !is_free
-            || !metadata.stamp.supports(Feature::ColocationChanges)
-            || now < editor.planned_ms + TICK_MS
-        {
+        if !is_free || now < editor.planned_ms + TICK_MS {
             return;
         }
         let surveys: Vec<_> = self.roll.surveys(now).collect();
@@ -348,11 +342,6 @@ impl<N: Connections> Driver<N> {
             roll: &self.roll,
             table: self.follower.table(),
             is_whole,
-            outdated: if current.stamp.supports(Feature::ColocationChanges) {
-                &[]
-            } else {
-                &blockers
-            },
         };
         let step = match &next {
             Ok(Some(wanted)) if id != own || editor.plan.is_some() => ballot.step(wanted),

@@ -9,7 +9,6 @@ use super::super::wire::{Answer, Request};
 use super::Driver;
 use super::leader::{LeaderState, SECOND};
 use crate::cluster::{JoinFailure, NodeId, Table};
-use crate::feature::Feature;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -35,7 +34,7 @@ impl<N: Connections> Driver<N> {
             || self.is_in_group()
             || self.enrolment.has_cluster()
             || self.follower.table().epoch > 0
-            || self.server.metadata.supports(Feature::Metadata);
+            || self.server.metadata.level() > 0;
         (self.data.is_some() && !has_cluster).then(|| self.network.seats())
     }
 

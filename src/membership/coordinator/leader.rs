@@ -96,8 +96,7 @@ impl LeaderState {
     ) -> Self {
         let narrator = Narrator::new(table.clone());
         let file = Decider::File(FileController::with_table(table, fastrand::u64(..)));
-        let mut leader = new(file, STEP_SLOTS, now_ms);
-        leader.set_level(metadata.stamp.level);
+        let leader = new(file, STEP_SLOTS, now_ms);
         let editor = Editor::new(metadata.clone(), now_ms, leader.lease_from_ms());
         let since = crate::server::now_us() / 1000;
         LeaderState {
@@ -148,7 +147,6 @@ impl LeaderState {
         let resume_ms = config.number_of(Setting::ResumeTimeout) * 1000;
         self.leader.set_timeouts(config.number_of(Setting::ClusterNodeTimeout), resume_ms);
         self.leader.set_recovery(config.choice_of(Setting::Recovery));
-        self.leader.set_level(self.editor.metadata.stamp.level);
     }
 
     /// Finds out whom slots wait for, and logs when that begins.
@@ -182,6 +180,9 @@ impl<N: Connections> Driver<N> {
         self.log_changes();
         for action in actions {
             match action {
+                // The member would take this for a running cluster of an earlier release, and exit.
+                LeaderAction::Grant(..)
+                    if self.decides.as_ref().is_some_and(|it| it.editor.must_raise_level()) => {}
                 LeaderAction::Grant(id, grant) if id == own => {
                     if !self.take_offer(own, &grant, &self.offer(own, &grant)) {
                         continue;

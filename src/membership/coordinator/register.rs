@@ -63,7 +63,6 @@ impl<N: Connections> Driver<N> {
             false => self.network.holding(id)?.unreachable,
         };
         register.withdraw(&staying().filter_map(|it| Some((it.id, unreachable(it.id)?))).collect());
-        // One of an earlier release names itself, and so cannot be the master of all.
         let able = staying().filter(|it| !register.withdrawn.contains(&it.id)).filter_map(|it| {
             Some(Endpoint { id: it.id, address: it.address.clone(), card: card(it.id)?.clone() })
         });

@@ -14,7 +14,6 @@ use crate::cluster::{
     VotersChange, keep_votes, next_change, now_ms, outage,
 };
 use crate::config::Setting;
-use crate::feature::Feature;
 use crate::membership::network::connections::{Channel, Connections};
 use crate::membership::raft::{Event, Group, Leadership, VoterAddress};
 
@@ -101,7 +100,7 @@ impl<N: Connections> Driver<N> {
 
     pub(super) fn take_group_event(&mut self, event: Event) {
         match event {
-            // An earlier release would drop the metadata from its log.
+            // A release that lacks the feature level could drop parts of the metadata from its log.
             Event::Ask(member, frame)
                 if self.network.reaches(member) && !self.is_outdated(member) =>
             {
@@ -378,10 +377,7 @@ impl<N: Connections> Driver<N> {
         let own = group.voter().id;
         let wanted = next_change(own, &raft_members, &candidates, &self.pending_orders, || {
             let (view, register) = (self.cluster.view(), self.cluster.register.lock().clone());
-            let status = view
-                .status
-                .as_ref()
-                .filter(|_| self.server.metadata.supports(Feature::VoterPlacement))?;
+            let status = view.status.as_ref()?;
             better_voters(own, &raft_members, &candidates, &register.locations(status), dead)
         });
         let Some(change) = group.unfinished().or(wanted) else {

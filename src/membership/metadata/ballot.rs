@@ -51,8 +51,6 @@ pub(crate) struct Ballot<'a> {
     pub(crate) table: &'a Table,
     /// The nodes that vote have all keys in memory.
     pub(crate) is_whole: bool,
-    /// Members that may run a release which moves no keys.
-    pub(crate) outdated: &'a [String],
 }
 
 fn later(why: &str) -> Step {
@@ -70,11 +68,7 @@ impl Ballot<'_> {
         let (proposal, stage) = match &current.proposal {
             Some(it) if it.rules != rules || it.stage.is_none() => return Step::Propose(None),
             None if wanted.rule_changes == current.rule_changes => return Step::Make,
-            _ if !self.outdated.is_empty() => {
-                let all = self.outdated.join(", ");
-                return later(&format!("these members run an earlier release, or are down: {all}"));
-            }
-            _ if table.is_parked() || !self.is_whole => {
+            _ if !self.is_whole => {
                 return later("nodes are stopping or starting");
             }
             Some(proposal) if proposal.epoch != table.epoch => {
@@ -84,7 +78,7 @@ impl Ballot<'_> {
             None => {
                 let (id, keys_max) = (fastrand::u32(..), added.map(|_| SMALL.keys));
                 let (stage, epoch) = (Some(Stage::Search), table.epoch);
-                let proposal = Proposal { id, rules, is_final: false, stage, epoch, keys_max };
+                let proposal = Proposal { id, rules, stage, epoch, keys_max };
                 return Step::Propose(Some(proposal));
             }
         };

@@ -2,11 +2,8 @@
 
 use super::roll::Roll;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
-use crate::config::{
-    EXEMPTIONS_NEED_LEVEL, ExemptUse, LOG_NEEDS_LEVEL, Setting, Trait, asks_for_log, find,
-    format_size,
-};
-use crate::feature::{Feature, LEVEL};
+use crate::config::{ExemptUse, Setting, asks_for_log, find, format_size};
+use crate::feature::{LEVEL, LEVEL_MIN};
 use crate::search::add_definition;
 use crate::slot::overlap;
 use crate::stats::unix_us;
@@ -37,6 +34,11 @@ pub(crate) fn edited(
             return Ok(copy.stamp.supersedes(&current.stamp).then_some(*copy));
         }
         Edit::Upgrade(level) if level <= current.stamp.level => return Ok(None),
+        Edit::Upgrade(LEVEL_MIN) => {
+            // The version stays. If this leader has lost its metadata, the copy of a member must still supersede it.
+            next.stamp.level = LEVEL_MIN;
+            return Ok(Some(next));
+        }
         Edit::Upgrade(level) if level > LEVEL => {
             return Err("ERR the leader runs an earlier release: upgrade it first".to_owned());
         }
@@ -47,9 +49,6 @@ pub(crate) fn edited(
             ));
         }
         Edit::Upgrade(level) => next.stamp.level = level,
-        _ if !current.stamp.supports(Feature::Metadata) => {
-            return Err(crate::command::NOT_UPGRADED.to_owned());
-        }
         Edit::Seed(_) if current.users.is_some() => return Ok(None),
         Edit::Seed(text) => set_users(&mut next, &text)?,
         Edit::Users(change) => {
@@ -64,7 +63,7 @@ pub(crate) fn edited(
             let mut uses: Vec<_> = roll.exempt_uses().collect();
             uses.retain(|_| ExemptUse::outlasts(values.iter().map(|(name, _)| name.as_str())));
             for (name, value) in values {
-                check(&name, &value, roll, &uses, current.stamp.level).map_err(|reason| {
+                check(&name, &value, roll, &uses).map_err(|reason| {
                     format!(
                         "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
                     )
@@ -126,13 +125,7 @@ fn set_users(metadata: &mut Metadata, text: &str) -> Result<(), String> {
 }
 
 /// Checks what the client's coordinator cannot know about a value.
-fn check(
-    name: &str,
-    value: &str,
-    roll: &Roll,
-    uses: &[ExemptUse],
-    level: u16,
-) -> Result<(), String> {
+fn check(name: &str, value: &str, roll: &Roll, uses: &[ExemptUse]) -> Result<(), String> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(format!("argument must be at most {VALUE_BYTES_MAX} bytes"));
     }
@@ -142,9 +135,6 @@ fn check(
         format!("this cache keeps nothing on disk without --dir or {flag}{which}")
     };
     if let Some(param) = find(name.as_bytes()) {
-        if param.has(Trait::Exempts) && !value.is_empty() && !Feature::Exemptions.is_on_at(level) {
-            return Err(EXEMPTIONS_NEED_LEVEL.to_owned());
-        }
         uses.iter().try_for_each(|used| used.check_limit(param, value))?;
         if Setting::Maxdisk.is(param)
             && value != "0"
@@ -154,9 +144,6 @@ fn check(
         }
     }
     let logs = find(name.as_bytes()).is_some_and(|param| asks_for_log(param, value));
-    if logs && !Feature::AppendOnlyFiles.is_on_at(level) {
-        return Err(LOG_NEEDS_LEVEL.to_owned());
-    }
     let saves =
         find(name.as_bytes()).is_some_and(|param| Setting::Save.is(param)) && !value.is_empty();
     match roll.node_without_snapshots().filter(|_| saves || logs) {

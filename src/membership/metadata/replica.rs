@@ -1,14 +1,15 @@
 //! A member's side: applies the metadata that grants bring, keeps a copy, and sends the edits of its clients.
 
 use crate::acl::{Change, DEFAULT, parse_line};
-use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp, StoredSetting};
+use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, StoredSetting};
 use crate::cluster::migration::colocation::{Survey, Vote};
 use crate::cluster::{Grant, LEASE_MS, Table, now_ms};
 use crate::command::{adopt_setting, is_own_parameter};
 use crate::config::file::has_open_default;
 use crate::config::{PARAMS, Param, Setting, Trait};
-use crate::feature::{Feature, LEVEL};
+use crate::feature::{LEVEL, LEVEL_MIN};
 use crate::membership::disk::DataDir;
+use crate::membership::level_check;
 use crate::membership::settings::{Kind, Settings};
 use crate::membership::tasks::spawn_blocking;
 use crate::membership::wire::{Holding, Offer};
@@ -99,10 +100,7 @@ impl Replica {
     pub(crate) fn open(server: Arc<Server>, settings: &Settings, table: &Table) -> Result<Self> {
         let data = settings.data.as_ref();
         let mut metadata = data.map(DataDir::metadata).transpose()?.unwrap_or_default();
-        if settings.kind == Kind::OnlyVoter
-            && table.epoch == 0
-            && !metadata.stamp.supports(Feature::Metadata)
-        {
+        if settings.kind == Kind::OnlyVoter && table.epoch == 0 && metadata.stamp.level == 0 {
             metadata = first_metadata(&server);
             data.map(|data| data.write_metadata(&metadata)).transpose()?;
         }
@@ -183,13 +181,14 @@ impl Replica {
         if current.stamp.supersedes(&offer.stamp) {
             return Taken::Behind(Edit::Restore(Box::new((*current).clone())));
         }
+        if offer.stamp.level < LEVEL_MIN {
+            tracing::error!("{}", level_check::refusal(offer.stamp.level));
+            self.server.fail();
+            return Taken::Refused;
+        }
         let is_new = offer.stamp != current.stamp;
         if is_new {
-            let next = match &offer.metadata {
-                Some(metadata) => Arc::new(metadata.clone()),
-                None if offer.stamp == Stamp::default() => Arc::default(),
-                None => return Taken::Refused,
-            };
+            let Some(next) = offer.metadata.clone().map(Arc::new) else { return Taken::Refused };
             if let Err(error) = self.apply(next.clone()) {
                 tracing::error!(
                     "stopping, as the metadata of the cluster cannot be applied: {error}"
@@ -221,7 +220,7 @@ impl Replica {
             (self.is_compared, self.is_seeded) = (true, true);
             self.compare_users();
         }
-        if offer.stamp.supports(Feature::Metadata) && !self.is_seeded && self.sending.is_none() {
+        if !self.is_seeded && self.sending.is_none() {
             drop(shared.submit(Edit::Seed(self.own_users.clone())));
         }
         shared.renew(grant.sent_ms + LEASE_MS);
@@ -390,8 +389,8 @@ impl Replica {
                     (self.id, submitted.edit.clone())
                 });
             }
-            let text = "CLUSTERDOWN the leader has not confirmed the change, which may or may not be stored: it is \
-                        down, or of an earlier release. See `larder cluster status`, and repeat the request";
+            let text = "CLUSTERDOWN the leader has not confirmed the change, which may or may not be stored: it may be \
+                        down. See `larder cluster status`, and repeat the request";
             self.answered(self.id, Err(text.to_owned()));
         }
     }

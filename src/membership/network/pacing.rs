@@ -3,7 +3,7 @@
 //! The voters need regular heartbeats, since any of them may have to lead. The coordinator of any other server is an
 //! *observer*: it learns from the leader who is up. It needs the heartbeats of its own nodes and of the voters, to tell
 //! whether it can serve during an election. From other members it needs only news, above all that a node is ready for
-//! the slots that it has got. An observer says so in its answers, so coordinators of earlier releases get their heartbeats.
+//! the slots that it has got. An observer says so in its answers.
 
 use crate::cluster::failover::pairs::Disk;
 use crate::cluster::{Epoch, HEARTBEAT_MS, Heartbeat, Profile};

@@ -14,18 +14,13 @@ impl Driver {
         // The successor of a deposed leader calls the stop off.
         let is_leader =
             self.leader.is_some_and(|(id, ..)| id == from) && now < self.granted_ms + LEASE_MS;
-        if is_leader && progress.is_sealing {
+        if is_leader {
             self.seal_for(progress, now);
         }
-        let table = self.lease.table();
-        let readiness = match progress.is_sealing {
-            true => self.readiness(progress.number),
-            false => self.parking.readiness(table),
-        };
+        let readiness = self.readiness(progress);
         let is_saved = readiness.is_saved;
         self.network.answer(channel, Answer::Readiness(readiness));
-        let may_end = progress.is_sealing || !table.has_slots(self.cluster.id);
-        if progress.phase >= Phase::Closing && is_leader && may_end && !self.server.is_stopping() {
+        if progress.phase >= Phase::Closing && is_leader && !self.server.is_stopping() {
             if !self.server.process.is_alone() {
                 tracing::info!(is_saved, "stopping with the cluster");
             }
@@ -48,8 +43,13 @@ impl Driver {
         }
     }
 
-    /// Returns the answer to a stop with this number, for which nodes seal.
-    fn readiness(&self, number: u32) -> Readiness {
+    /// Returns the answer to a stop.
+    fn readiness(&self, progress: &Progress) -> Readiness {
+        let can_save = self.node.saves.directory().is_some();
+        if progress.phase == Phase::Preparing {
+            // The snapshot of a stop that was called off must not count for this one: the node is about to serve again.
+            return Readiness { can_save, ..Readiness::default() };
+        }
         let stage = self.life.seal().map(|seal| &seal.stage);
         let (is_saved, failure) = match stage {
             Some(Stage::Done { error, .. }) => (error.is_none(), error.clone()),
@@ -57,8 +57,8 @@ impl Driver {
         };
         let is_saving = stage == Some(&Stage::Saving);
         Readiness {
-            can_save: self.node.saves.directory().is_some(),
-            epoch: number.into(),
+            can_save,
+            epoch: progress.number.into(),
             is_saved,
             keys: if is_saved || is_saving { self.file.keys() } else { 0 },
             saved_keys: if is_saving { self.node.saves.visited() } else { 0 },

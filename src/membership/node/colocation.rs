@@ -93,10 +93,7 @@ impl Driver {
             self.colocation.spoils_sweep = self.sweep.is_some();
             self.colocation.has_leftovers = true;
         }
-        if !self.lease.table().is_parked()
-            && std::mem::take(&mut self.colocation.has_leftovers)
-            && !self.pairing.is_mirror()
-        {
+        if std::mem::take(&mut self.colocation.has_leftovers) && !self.pairing.is_mirror() {
             self.dirty.add(&self.foreign_slots());
         }
         self.measure(now);

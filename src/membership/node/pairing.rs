@@ -168,17 +168,14 @@ impl Driver {
             }
             if is_primary {
                 tracing::info!(stream = sending.stream, "the stream to the standby has ended");
-                let retained = sending.sender.revoke().filter(|_| self.lease.table().has_tenures());
+                let retained = sending.sender.revoke();
                 self.pairing.backlog = retained.map(|retained| (sending.to, retained));
             } else if self.has_switched_over(self.cluster.id, sending.stream) {
                 sending.sender.finish();
             }
         }
         self.pairing.backlog.take_if(|_| !is_primary);
-        let table = self.lease.table();
-        self.node
-            .replication
-            .set_recorded(table.is_protected(self.cluster.id), table.has_tenures());
+        self.node.replication.set_recorded(self.lease.table().is_protected(self.cluster.id));
         match self.pairing.writer {
             Writer::Own if is_deposed => self.depose(),
             Writer::Stream(of) if !matches!(duty, Duty::Receive { .. }) => {
@@ -318,7 +315,7 @@ impl Driver {
 
     fn set_followed(&mut self, primary: Option<NodeId>) {
         self.pairing.followed = primary;
-        self.lease.set_followed(primary.filter(|_| self.lease.table().has_tenures()));
+        self.lease.set_followed(primary);
     }
 
     /// Lets this node write to the store again.

@@ -64,10 +64,7 @@ impl Driver {
         if !self.recovery.delays_fence {
             self.recovery.delayed_ms = now;
         }
-        if is_delayed
-            && now >= self.recovery.delayed_ms + DELAY_MAX_MS
-            && self.lease.table().has_tenures()
-        {
+        if is_delayed && now >= self.recovery.delayed_ms + DELAY_MAX_MS {
             // A party is silent. The other slots of this move need not wait for it.
             for step in &self.steps {
                 if let Step::HandOver(taken) = step {

@@ -1,7 +1,7 @@
 //! Executes what [`crate::cluster::life::Life`] decides for a node that stops or leaves. `sealing.rs` saves the keys.
 
 use super::Driver;
-use crate::cluster::life::{Cause, Command, Exit, Facts, Migration, Parked};
+use crate::cluster::life::{Cause, Command, Exit, Facts, Migration};
 use crate::cluster::outlook::Outlook;
 use crate::cluster::{Fence, NodeId, SlotSet, Table, now_ms};
 use crate::config::Setting;
@@ -61,7 +61,6 @@ impl Driver {
     pub(super) fn guard_rebalancing(&mut self, now: u64) {
         if self.life.is_serving() {
             let forbids = self.copier.are_moves_optional(now, || self.lease.retained())
-                && self.lease.table().gives_back()
                 && self.server.process.has_log_or_standby();
             self.cluster.forbids_eviction.store(forbids, Relaxed);
         }
@@ -80,11 +79,6 @@ impl Driver {
             saves: self.saves(),
             has_file: self.pairing.has_snapshot(),
             has_slots: self.has_slots(),
-            parked: match table.is_parked() || self.parking.is_saved(table) {
-                true if self.parking.has_unsaved(table) => Parked::Unsaved,
-                true => Parked::Saved,
-                false => Parked::No,
-            },
             has_coordinators: !self.network.coordinators().is_empty(),
             is_deserted: self.is_deserted,
             answered_ms: self.answered_ms,
@@ -179,7 +173,6 @@ impl Driver {
     fn exit(&self, exit: Exit, facts: &Facts) {
         match exit {
             Exit::Saved => {}
-            Exit::Parked => tracing::info!("stopping: the slots of this node wait for its return"),
             Exit::Protected => {
                 tracing::warn!(
                     "stopping without a switchover: the standby takes over as after a failure"
@@ -235,10 +228,9 @@ fn outcome(table: &Table, own: NodeId, has_asked: bool) -> &'static str {
     let is_last = table.epoch > 0 && table.members.values().all(|member| member.id == own);
     match is_last {
         true => "the last node of the cluster stops: its keys are gone",
-        false if table.has_slots(own) && table.has_tenures() => {
+        false if table.has_slots(own) => {
             "all nodes stop, and this one saves no snapshot: its keys are gone"
         }
-        false if table.has_slots(own) => "stopping: the slots of this node have no keys",
         false if has_asked => "the cluster has taken over all slots",
         false => "stopping: this node has no slots",
     }

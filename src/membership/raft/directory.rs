@@ -5,7 +5,6 @@ use super::machine::Machine;
 use super::types::{Entry, LogId, NO_LEADER, Proposal, VoterAddress, VoterSets, mark, voters};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{ClusterId, GroupRule, Mark, NodeId, Table, VoterId, holds};
-use crate::feature::Feature;
 use crate::filesystem::sync_directory;
 use crate::membership::disk::{self, DataDir};
 use anyhow::{Context, Result, bail};
@@ -136,10 +135,7 @@ impl VoterDir {
     ) -> Result<()> {
         let voters = BTreeMap::from([(self.id(), endpoint)]);
         let membership = openraft::Membership::from(voters);
-        let patch = metadata
-            .stamp
-            .supports(Feature::Metadata)
-            .then(|| Box::new(metadata.patch_since(&Metadata::default())));
+        let patch = Some(Box::new(metadata.patch_since(&Metadata::default())));
         let proposal =
             Proposal { leader: NO_LEADER, expected: 0, update: table.update_since(0), patch };
         let payloads = [EntryPayload::Membership(membership), EntryPayload::Normal(proposal)];

@@ -55,7 +55,7 @@ impl Group {
         let Phase::Running(Running { raft, .. }) = &self.phase else { return };
         let (raft, is_followed) = (raft.clone(), self.ask_voters(leader));
         self.spawn(async move {
-            // Voters of release 6f48ed63 answer only openraft, which also learns of a later leader that way.
+            // openraft learns of a later leader only by its own confirmation.
             let by_raft = async || confirm(&raft, leader).await == Some(true);
             let (mut is_followed, late) = (pin!(is_followed), async {
                 sleep(HEAD_START).await;

@@ -8,7 +8,6 @@ use super::types::{
 use super::{ANSWER, Frame, TaskEvent};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{Mark, NodeId, Table, VoterId};
-use crate::feature::Feature;
 use crate::membership::tasks::timeout;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::{Backoff, RPCOption};
@@ -171,10 +170,7 @@ impl RaftNetworkV2<Tables> for RpcClient {
     ) -> Result<SnapshotResponse<Tables>, StreamingError<Tables>> {
         let last = snapshot.meta.last_log_id;
         let (table, metadata) = snapshot.snapshot;
-        let call = match metadata.stamp.supports(Feature::Metadata) {
-            false => Call::Snapshot(vote, snapshot.meta, table),
-            true => Call::SnapshotWithMetadata(vote, snapshot.meta, table, metadata.into()),
-        };
+        let call = Call::SnapshotWithMetadata(vote, snapshot.meta, table, metadata.into());
         let answer = tokio::select! {
             biased;
             answer = within(SNAPSHOT, self.ask(&call)) => answer,

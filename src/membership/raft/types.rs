@@ -92,7 +92,7 @@ pub(super) fn voters(membership: &openraft::Membership<VoterId, VoterAddress>) -
 pub(super) enum Call {
     Append(AppendEntriesRequest<Tables>),
     Vote(VoteRequest<Tables>),
-    /// At feature level 0.
+    /// Only release 0.4.0 sends this form, at any feature level, if its last snapshot was taken at level 0.
     Snapshot(Vote, Meta, Table),
     SnapshotWithMetadata(Vote, Meta, Table, Box<Metadata>),
     /// Asks which progress of the sender's log the receiver knows of.

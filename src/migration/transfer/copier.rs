@@ -139,8 +139,8 @@ pub(crate) struct Copier {
     is_urgent: bool,
     /// For the transfers: slots stay if there is no memory for their keys.
     must_fit: Arc<AtomicBool>,
-    /// The slots of the current handover that have failed, if the table gives such slots back.
-    kept: Option<SlotSet>,
+    /// The slots of the current handover that have failed.
+    kept: SlotSet,
     /// Those that must come back in any case.
     withheld: SlotSet,
     /// The number of reports for heartbeats.
@@ -167,7 +167,7 @@ impl Copier {
             largest: Arc::default(),
             is_urgent: false,
             must_fit: Arc::default(),
-            kept: None,
+            kept: SlotSet::default(),
             withheld: SlotSet::default(),
             reports: 0,
             lost: Arc::default(),
@@ -419,7 +419,7 @@ impl Copier {
                 self.note_refused(now_ms, to, &refused);
                 let slots = slots.and(&missing);
                 if !slots.is_empty() {
-                    self.start(to, addr, slots, None);
+                    self.start(to, addr, slots);
                 }
             }
             Err(progress) => self.note_failure(now_ms, to, &progress),
@@ -447,11 +447,10 @@ impl Copier {
     }
 
     /// Starts a transfer. If a table has already taken the slots, `gone` contains them.
-    fn start(&mut self, to: NodeId, addr: String, slots: SlotSet, gone: Option<Taken>) {
+    fn start(&mut self, to: NodeId, addr: String, slots: SlotSet) {
         let Some(tasks) = self.tasks() else { return };
         let pulse = Pulse::default();
         let (taken, asked) = mpsc::channel(1);
-        let handovers = usize::from(gone.is_some_and(|gone| taken.try_send(gone).is_ok()));
         let (sender, progress) = watch::channel(Progress::default());
         let mut transfer = Transfer {
             server: self.node.server.clone(),
@@ -485,12 +484,12 @@ impl Copier {
             addr,
             slots,
             taken,
-            handovers,
+            handovers: 0,
             progress,
             task,
             pulse,
             counted: 0,
-            is_asked: handovers > 0,
+            is_asked: false,
         });
     }
 
@@ -558,7 +557,6 @@ impl Copier {
 
     /// Directs taken slots to the next primaries that the table names. The plan may have changed since the last grant.
     pub(crate) fn follow_table(&mut self, taken: &Taken, table: &Table) {
-        self.kept = table.gives_back().then(SlotSet::default);
         for (run, slot) in taken.iter().flat_map(|(run, _)| table.slots.within(run.clone())) {
             let Some(next) = slot.next.and_then(|number| table.members.get(&number)) else {
                 continue;
@@ -620,7 +618,6 @@ impl Copier {
         let mut slots = SlotSet::default();
         taken.iter().for_each(|(run, _)| slots.insert(run.clone()));
         if self.hand_over_by_ms.is_none() {
-            let mut rest = slots.clone();
             for running in &mut self.transfers {
                 // It may have begun with more slots, which others copy by now.
                 let own = among(taken, &running.slots);
@@ -630,11 +627,7 @@ impl Copier {
                 if has_keys && !own.is_empty() && running.taken.try_send(own).is_ok() {
                     running.handovers += 1;
                     running.is_asked = true;
-                    rest = rest.without(&running.slots);
                 }
-            }
-            if self.kept.is_none() {
-                self.copy_late(taken, &rest);
             }
         }
         self.note_steps(now_ms);
@@ -684,9 +677,6 @@ impl Copier {
 
     /// Returns those of the slots without a complete copy that will come back, and remembers them.
     fn keep(&mut self, cold: &SlotSet) -> SlotSet {
-        if self.kept.is_none() {
-            return SlotSet::default();
-        }
         let given_up = self.destinations.values().filter(|to| self.gives_up(to));
         let wanted = if self.is_urgent { SlotSet::default() } else { cold.clone() };
         let mut kept = given_up.fold(wanted, |rest, to| rest.without(&to.slots));
@@ -697,30 +687,13 @@ impl Copier {
                 "slots could not be handed over: they stay here"
             );
         }
-        self.kept.insert(kept).clone()
+        self.kept.clone_from(&kept);
+        kept
     }
 
     /// Returns the slots of the last handover that will come back.
     pub(crate) fn take_kept(&mut self) -> SlotSet {
-        self.kept.take().unwrap_or_default()
-    }
-
-    /// Copies the keys of slots that a table has taken, but that no transfer can hand over: theirs has failed after it
-    /// had reported them as ready. Nobody serves the slots meanwhile.
-    fn copy_late(&mut self, taken: &Taken, rest: &SlotSet) {
-        let destinations = self
-            .destinations
-            .iter()
-            .filter(|(_, destination)| !self.gives_up(destination) && !destination.is_lost);
-        let late = destinations
-            .map(|(&to, destination)| (to, destination.addr.clone(), destination.slots.and(rest)));
-        let late: Vec<_> = late.filter(|(_, _, slots)| !slots.is_empty()).collect();
-        for (to, addr, slots) in late {
-            // The next primary accepts keys of a slot from one connection only.
-            self.transfers.retain(|running| running.slots.and(&slots).is_empty());
-            let gone = among(taken, &slots);
-            self.start(to, addr, slots, Some(gone));
-        }
+        std::mem::take(&mut self.kept)
     }
 
     /// Returns when [`Copier::advance`] or [`Copier::hand_over`] must be called, unless something changes before.

@@ -4,7 +4,6 @@
 use crate::cluster::failover::records::REPLY_BYTES_MAX;
 use crate::command::cold::{ColdChanges, needed_values, returning_bytes};
 use crate::command::{self, Action, Actor, Context, Found, REPEATED_BYTES_MAX, all, flag};
-use crate::feature::Feature;
 use crate::node::blocking;
 use crate::node::transaction::{self, REPLY_DROPPED, SHORT_BYTES_MAX};
 use crate::resp::{Args, Error, Output, Reply};
@@ -209,13 +208,12 @@ pub(super) fn apply(
 /// The reply to a commit, which is kept in case its coordinator does not get it.
 struct Outcome {
     bytes: BytesMut,
-    is_whole: bool,
 }
 
 impl Outcome {
     /// Begins with the head of the array.
     fn new(head: &Output) -> Self {
-        Outcome { bytes: BytesMut::from(&*head.end(head.len())), is_whole: true }
+        Outcome { bytes: BytesMut::from(&*head.end(head.len())) }
     }
 
     /// Adds the reply to a command: the last `len` bytes of the output, if there was room for it.
@@ -224,21 +222,12 @@ impl Outcome {
             |&len: &usize| len <= SHORT_BYTES_MAX || self.bytes.len() + len <= REPLY_BYTES_MAX;
         match len.filter(fits) {
             Some(len) => self.bytes.extend_from_slice(&out.end(len)),
-            None => {
-                self.bytes.extend_from_slice(UNKEPT);
-                self.is_whole = false;
-            }
+            None => self.bytes.extend_from_slice(UNKEPT),
         }
     }
 
     fn keep(self, node: &NodeHandle, id: u64) {
-        let outcomes = &node.server.waiters.delegated;
-        // A coordinator of an earlier release would pass the placeholder on to its client.
-        if self.is_whole || node.server.metadata.supports(Feature::Batches) {
-            outcomes.note(&node.replication, id, self.bytes.freeze());
-        } else {
-            outcomes.forget(&node.replication, id);
-        }
+        node.server.waiters.delegated.note(&node.replication, id, self.bytes.freeze());
     }
 }
 

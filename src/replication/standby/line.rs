@@ -5,8 +5,7 @@ use super::window::Window;
 use crate::cluster;
 use crate::config::Setting;
 use crate::coordinator::{Member, connect_member};
-use crate::feature::Feature;
-use crate::journal::{self, ROUNDS_IN_FLIGHT_MAX, frame};
+use crate::journal::{self, frame};
 use crate::net::Stream;
 use crate::replication::clocks::measure_shift;
 use crate::resp::Socket;
@@ -90,28 +89,18 @@ impl<'a> Line<'a> {
         Ok((Line { node, outflow, stream, input, ticks, silence, window, standby, timed }, kept))
     }
 
-    /// Returns how many rounds may be in flight.
-    fn window(&self) -> usize {
-        match self.node.server.metadata.supports(Feature::Batches) {
-            false => 1,
-            // Tests have no delay between their machines, and must meet several rounds all the same.
-            true if cfg!(debug_assertions) => ROUNDS_IN_FLIGHT_MAX,
-            true => self.window.size(),
-        }
-    }
-
     /// Waits until a round is wanted and may be sent, or it is time to check that the standby is alive.
     pub(super) async fn rest(&mut self, in_flight: &mut InFlight) -> Result<()> {
         let outflow = self.outflow;
         while let Some(others) = in_flight.count().checked_sub(1) {
-            let has_room = in_flight.count() < self.window();
+            let has_room = in_flight.count() < self.window.size();
             tokio::select! {
                 biased;
                 applied = self.await_applied(in_flight, others) => applied?,
                 () = outflow.wanted.notified(), if has_room => {}
             }
             let has_changes = !outflow.rounds.is_closed(outflow.rounds.changed());
-            if has_changes && in_flight.count() < self.window() {
+            if has_changes && in_flight.count() < self.window.size() {
                 return Ok(());
             }
         }

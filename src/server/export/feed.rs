@@ -18,7 +18,7 @@ use std::time::Duration;
 /// How long a node may be silent, or a slot not served.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Earlier releases expect the two numbers.
+/// Release 0.4.0 expects the two numbers.
 pub(super) const GREETING: &str = "+0 0\r\n";
 
 /// A block, or bytes of a record; none as a sign of life.

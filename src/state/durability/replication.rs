@@ -98,7 +98,6 @@ pub(crate) struct Replication {
     is_sending: AtomicBool,
     /// A bit for each [`Keeper`].
     holding: AtomicU8,
-    has_tenures: AtomicBool,
     is_protected: AtomicBool,
     is_standby: AtomicBool,
     /// At a primary that has halted for a switchover: its stream, and the number of changes of the store that this has
@@ -115,7 +114,6 @@ impl Replication {
             state: Mutex::default(),
             is_sending: false.into(),
             holding: 0.into(),
-            has_tenures: false.into(),
             is_protected: false.into(),
             is_standby: false.into(),
             delivered: Mutex::default(),
@@ -214,15 +212,9 @@ impl Replication {
         self.is_protected.load(SeqCst)
     }
 
-    /// Sets whether the table records the stream as in sync, and whether it has tenures.
-    pub(crate) fn set_recorded(&self, is_recorded: bool, has_tenures: bool) {
-        self.has_tenures.store(has_tenures, SeqCst);
+    /// Sets whether the table records the stream as in sync.
+    pub(crate) fn set_recorded(&self, is_recorded: bool) {
         self.change(|state| state.is_recorded = is_recorded);
-    }
-
-    /// Returns whether the standby knows all kinds of notes.
-    pub(crate) fn has_tenures(&self) -> bool {
-        self.has_tenures.load(SeqCst)
     }
 
     /// Keeps this node's own notes for its files.
@@ -254,9 +246,7 @@ impl Replication {
 
     /// Has the standby sync its log, if it keeps one, before it acknowledges the open round.
     pub(crate) fn demand_sync(&self) {
-        if self.has_tenures() {
-            self.note(Kind::Sync, &[]);
-        }
+        self.note(Kind::Sync, &[]);
     }
 
     /// Returns the rounds that output waits for.

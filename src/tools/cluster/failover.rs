@@ -34,12 +34,8 @@ pub(crate) fn failover(options: &Options, node: &str) -> Result<ExitCode> {
                 harmless(machine.nodes.first().map_or("once it is up", String::as_str))
             );
         }
-        let standby = match ask(&mut connection, &["LARDER", "FAILOVER", &node]) {
-            Err(error) if error.to_string().contains("unknown subcommand") => {
-                bail!("{} runs an earlier release, which has no standbys", connection.addr())
-            }
-            asked => asked?.parse().map_err(|reason: &str| anyhow!("unexpected reply: {reason}"))?,
-        };
+        let standby = ask(&mut connection, &["LARDER", "FAILOVER", &node])?;
+        let standby = standby.parse().map_err(|reason: &str| anyhow!("unexpected reply: {reason}"))?;
         print_line("The node hands its slots to its standby.");
         let address = watch(&mut connection, standby)?;
         print_line(&format!(

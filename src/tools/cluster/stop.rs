@@ -24,12 +24,7 @@ pub(crate) fn stop(options: &Options, force: bool) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
         let mut request = vec!["LARDER", "STOP"];
         request.extend(force.then_some("FORCE"));
-        match ask(&mut connection, &request) {
-            Err(error) if error.to_string().contains("unknown subcommand") => {
-                bail!("{} is of an earlier release, which cannot stop a cluster", connection.addr())
-            }
-            asked => asked?,
-        };
+        ask(&mut connection, &request)?;
         print_line("Checking the members, and waiting for slots that are being handed over.");
         let end = watch(&mut connection).context(
             "it is unknown whether the cluster has stopped; `larder cluster status` shows what is running",

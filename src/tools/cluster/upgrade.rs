@@ -1,12 +1,12 @@
 //! `larder cluster upgrade`: raises the feature level of a cluster.
 
-use super::overview::{ask, description};
+use super::overview::ask;
 use crate::client::Options;
 use crate::client::connection::Connection;
 use crate::cluster::Overview;
-use crate::feature::{Feature, LEVEL};
+use crate::feature::LEVEL;
 use crate::logging::print_line;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use std::process::ExitCode;
 
 /// Raises the feature level to that of the server's release.
@@ -16,15 +16,9 @@ use std::process::ExitCode;
 /// The server cannot be reached, or not all members support the level.
 pub(crate) fn upgrade(options: &Options) -> Result<ExitCode> {
     crate::client::exit_code(Connection::open(options).and_then(|mut connection| {
-        let had_atomicity = description(&mut connection).is_ok_and(|it| Feature::Transactions.is_on_at(it.feature_level));
-        match ask(&mut connection, &["LARDER", "UPGRADE"]) {
-            Err(error) if error.to_string().contains("unknown subcommand") => {
-                bail!("{} runs an earlier release: upgrade all members first", connection.addr())
-            }
-            asked => asked?,
-        };
+        ask(&mut connection, &["LARDER", "UPGRADE"])?;
         let text = ask(&mut connection, &["LARDER", "CLUSTER"])?;
-        let Overview { feature_level, atomicity, .. } = serde_json::from_str(&text)
+        let Overview { feature_level, .. } = serde_json::from_str(&text)
             .context("this version of larder does not understand its reply")?;
         print_line(&format!("Done: the cluster has feature level {feature_level}."));
         if feature_level < LEVEL {
@@ -32,9 +26,6 @@ pub(crate) fn upgrade(options: &Options) -> Result<ExitCode> {
                 "{} runs an earlier release. For level {LEVEL}, upgrade all servers, and run this again.",
                 connection.addr()
             ));
-        }
-        if !had_atomicity && matches!(atomicity.as_str(), "transactions" | "strict") {
-            print_line("Transactions and scripts are atomic across nodes; CONFIG SET atomicity node turns that off.");
         }
         Ok(true)
     }))

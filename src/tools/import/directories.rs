@@ -24,7 +24,7 @@ type ReadFile<'a> = &'a mut dyn FnMut(&Path) -> Result<Excerpt>;
 /// A file, and the slots that come from it.
 pub(super) struct Copy {
     pub(super) excerpt: Excerpt,
-    /// `None` unless it is from a cluster with tenures. Then it has any keys, and says nothing of slots.
+    /// `None` unless it is from a cluster at feature level 2 or above. Then it has any keys, and says nothing of slots.
     note: Option<Note>,
     pub(super) slots: SlotSet,
 }

@@ -2,7 +2,7 @@
 
 use super::blocked::{block, flat};
 use super::{counter, pipeline, three_nodes};
-use crate::cluster::harness::{Cluster, Home};
+use crate::cluster::harness::Cluster;
 use crate::util::{Conn, Value, wait_for};
 use std::time::Duration;
 
@@ -63,11 +63,7 @@ fn a_timeout_needs_a_reply_of_the_nodes() {
 
 #[test]
 fn no_client_times_out_while_there_are_elements() {
-    let home = Home::new();
-    let authority = home.coordinator_at_level_1();
-    let nodes = (0..2).map(|_| home.node(&[&authority.control], &[])).collect();
-    let cluster = Cluster { home, coordinators: vec![authority], nodes };
-    cluster.wait_settled(2);
+    let cluster = Cluster::start(2);
     let keys = cluster.owned_keys("list", 1);
     let (full, empty, mut conn) = (&keys[0][0], &keys[1][0], cluster.conn());
     pipeline(&mut conn, &format!("FLUSHALL;RPUSH {full}{}", " job".repeat(WORKERS)));

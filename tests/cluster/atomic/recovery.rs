@@ -368,42 +368,17 @@ fn a_leaving_node_waits_for_the_outcome() {
 
 #[test]
 fn a_prepared_flush_outlasts_a_stop() {
-    flush_during_a_stop(warm::start(2, 0), false);
-    flush_during_a_stop(warm::start_at_level_1(2), true);
-}
-
-/// Slots are parked only when the transaction has ended, so its coordinator `dies` then.
-fn flush_during_a_stop(mut cluster: Cluster, dies: bool) {
-    let [keys] = key_sets(&cluster);
+    let mut cluster = warm::start(2, 0);
     let (mut coordinator, id) = (Coordinator::new(&cluster, PATIENT_MS), unique());
     for node in 0..2 {
         coordinator.begin(node, id, b"*", "FLUSHALL");
         assert_eq!(coordinator.prepare(node, id), ok());
     }
     assert_eq!(coordinator.commit(0, id).items(), [ok()]);
-    let coordinator = std::thread::spawn(move || {
-        dies.then(|| wait_taken(&mut coordinator, 1, &keys[1])).is_none().then_some(coordinator)
-    });
     warm::stop(&mut cluster);
-    coordinator.join().unwrap();
+    drop(coordinator);
     warm::restart(&mut cluster);
     assert_eq!(cluster.conn().cmd("DBSIZE").int(), 0);
-}
-
-#[test]
-fn a_party_that_dies_while_slots_are_parked_blocks_nobody() {
-    let cluster = warm::start_at_level_1(2);
-    let [keys] = key_sets(&cluster);
-    let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
-    coordinator.write(&keys, 2, &[]);
-    let mut stop = crate::util::larder(&["cluster", "stop", &cluster.authority().server.addr]);
-    let stop = std::thread::spawn(move || stop.output().unwrap());
-    wait_taken(&mut coordinator, 0, &keys[0]);
-    cluster.nodes[1].server.freeze();
-    drop(coordinator);
-    assert_eq!(stop.join().unwrap().status.code(), Some(1));
-    cluster.wait_settled(1);
-    check(&cluster, &keys[..1], false);
 }
 
 #[test]

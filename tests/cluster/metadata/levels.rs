@@ -1,6 +1,6 @@
 //! The feature level.
 
-use super::{done, parameter, refused, served};
+use super::{done, parameter, refused};
 use crate::cluster::group::wait_voters;
 use crate::cluster::harness::{Cluster, Home, cluster_command, cluster_status};
 use crate::util::wait_for;
@@ -19,7 +19,7 @@ fn upgrade(cluster: &Cluster) {
 }
 
 #[test]
-fn a_directory_without_metadata_has_level_0_until_it_is_raised() {
+fn a_directory_without_metadata_has_level_4_until_it_is_raised() {
     let mut cluster = Cluster::start(1);
     assert_eq!(cluster.nodes[0].overview()["feature_level"], 5);
     let authority = &mut cluster.coordinators[0];
@@ -27,18 +27,13 @@ fn a_directory_without_metadata_has_level_0_until_it_is_raised() {
     std::fs::remove_file(format!("{}/metadata.json", authority.data)).unwrap();
     authority.restart();
     cluster.wait_settled(1);
-    assert_eq!(cluster.authority().overview()["feature_level"], 0);
-    let coordinator = cluster.authority();
-    refused(&coordinator.server, &["ACL SETUSER app on nopass"], "larder cluster upgrade");
-    done(&coordinator.server, &["CONFIG SET slowlog-max-len 7"]);
-    assert_eq!(parameter(&cluster.nodes[0].server, "slowlog-max-len"), "7");
-    assert!(served(&coordinator.server, &["LARDER SETTINGS"]).items().is_empty());
-    assert_eq!(parameter(&coordinator.server, "atomicity"), "node");
-    refused(&coordinator.server, &["CONFIG SET atomicity strict"], "larder cluster upgrade");
+    let coordinator = &cluster.authority().server;
+    assert_eq!(cluster.authority().overview()["feature_level"], 4);
+    assert_eq!(parameter(coordinator, "atomicity"), "transactions");
+    let change = "CONFIG SET maxmemory-policy volatile-strings-lru";
+    refused(coordinator, &[change], "larder cluster upgrade");
     upgrade(&cluster);
-    assert_eq!(parameter(&coordinator.server, "atomicity"), "transactions");
-    done(&coordinator.server, &["ACL SETUSER app on nopass"]);
-    done(&cluster.nodes[0].server, &["AUTH app any"]);
+    done(coordinator, &[change]);
 }
 
 #[test]
@@ -71,19 +66,5 @@ fn the_latest_release_blocks_the_upgrade_and_is_refused_after_it() {
             cluster.authority().overview()["warnings"].to_string().contains(&old.server.addr)
         });
         assert_eq!(old.overview()["epoch"], 0);
-    }
-}
-
-#[test]
-fn types_of_a_higher_level_are_refused_on_every_way() {
-    let home = Home::new();
-    let authority = home.coordinator_at_level_1();
-    let nodes = vec![home.node(&[&authority.control], &[])];
-    let cluster = Cluster { home, coordinators: vec![authority], nodes };
-    cluster.wait_settled(1);
-    let payload = r#""\x07\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x017\x00\x0f\x00\x00\x00\x00\x00\x00\x00\x00\x00""#;
-    let script = "EVAL 'return redis.call(\"BF.ADD\", \"new\", 1)' 0";
-    for line in ["JSON.SET new $ 1", "BF.ADD new 1", &format!("RESTORE new 0 {payload}"), script] {
-        assert!(cluster.conn().cmd(line).text().contains("larder cluster upgrade"), "{line}");
     }
 }

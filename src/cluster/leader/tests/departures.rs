@@ -103,8 +103,9 @@ fn the_table_names_a_node_as_lost_unless_it_has_left_in_good_order() {
             if now <= end {
                 tester.beat_with(now, node, |it| (it.leaving, it.epoch) = (true, epoch));
             }
-            if has_other {
-                tester.beat_with(now, 1, |heartbeat| heartbeat.epoch = epoch);
+            // The last member stays in the table until another node can take its slots.
+            if has_other || now > end {
+                tester.beat_with(now, 3 - node, |heartbeat| heartbeat.epoch = epoch);
             }
             tester.write(now);
         }

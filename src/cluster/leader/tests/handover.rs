@@ -5,10 +5,11 @@ use super::*;
 /// Previously, the next primaries got the slots at once, and their keys were lost.
 #[test]
 fn after_a_start_slots_wait_until_their_keys_are_handed_over() {
-    let mut table = Tester::with_two().table().clone();
-    let before = table.epoch;
+    let last = Tester::with_two().table().clone();
+    let (mut table, before) = (last.clone(), last.epoch);
     table.epoch += 1;
     table.take(0..100, Some(1));
+    table.note_givers(&last);
     let epoch = table.epoch;
     // The last leader ended before it could tell the primary.
     let mut tester = Tester::new(table);
@@ -56,7 +57,11 @@ fn a_restarted_node_has_no_keys_to_hand_over() {
     let (mut tester, taken) = releasing();
     let (end, epoch) = (taken + LEASE_MS + MARGIN_MS, tester.table().epoch);
     for now in (taken + 100..=end).step_by(100) {
-        tester.beat_with(now, 1, |heartbeat| heartbeat.incarnation = 2);
+        // The new process confirms a table only with a lease.
+        let grant = tester.beat_with(now, 1, |heartbeat| heartbeat.incarnation = 2);
+        if let Some(grant) = grant.filter(|it| it.lease_ms > 0) {
+            tester.beat_with(now, 1, |it| (it.incarnation, it.epoch) = (2, grant.epoch));
+        }
         tester.beat_with(now, 2, |heartbeat| heartbeat.epoch = epoch);
         tester.beat(now, 3);
         tester.write(now);
@@ -100,7 +105,8 @@ fn no_slots_are_taken_for_a_node_that_is_down_or_has_just_restarted() {
     for after in (100..=1300).step_by(100) {
         let now = joined + after;
         if after >= 300 {
-            tester.beat_with(now, 3, |heartbeat| heartbeat.incarnation = 2);
+            let epoch = tester.table().epoch;
+            tester.beat_with(now, 3, |it| (it.incarnation, it.epoch) = (2, epoch));
             let state = tester.leader.status(now, id(9)).members[2].state;
             assert_eq!(state, crate::cluster::MemberState::NoLease, "the last process has it");
         }

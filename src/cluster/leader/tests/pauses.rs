@@ -12,7 +12,7 @@ impl Tester {
     fn pass(&mut self, times: Range<u64>, nodes: Range<u8>) {
         for now in times.step_by(50) {
             if now % 500 == 0 {
-                self.beat_all(now, nodes.clone());
+                self.confirm_all(now, nodes.clone());
             }
             self.write(now);
         }
@@ -21,6 +21,11 @@ impl Tester {
     fn members(&mut self) -> usize {
         self.table().members.len()
     }
+
+    /// Returns how many of the nodes 1 and 2 count as lost at the last call.
+    fn lost(&self) -> usize {
+        (1..3).filter(|&node| self.leader.is_lost(id(node), self.leader.pause.last_ms())).count()
+    }
 }
 
 #[test]
@@ -28,9 +33,9 @@ fn after_a_pause_nobody_is_lost_until_it_stays_silent() {
     let mut tester = Tester::with_two();
     assert!(tester.write(THAWED).contains(&Action::Paused(9000)));
     tester.pass(THAWED..THAWED + RETURN_MS + SILENT_MS, 0..0);
-    assert_eq!(tester.members(), 2);
+    assert_eq!(tester.lost(), 0);
     tester.write(THAWED + RETURN_MS + SILENT_MS);
-    assert_eq!(tester.members(), 0);
+    assert_eq!(tester.lost(), 2);
 }
 
 #[test]
@@ -38,12 +43,12 @@ fn silence_counts_only_from_when_a_server_is_no_longer_alone() {
     let mut tester = Tester::with_two();
     tester.leader.set_alone(true);
     tester.pass(BEGIN..THAWED, 0..0);
-    assert_eq!((tester.members(), tester.leader.down.len()), (2, 0));
+    assert_eq!((tester.lost(), tester.leader.down.len()), (0, 0));
     tester.leader.set_alone(false);
     tester.pass(THAWED..THAWED + SILENT_MS - 50, 0..0);
-    assert_eq!(tester.members(), 2);
+    assert_eq!(tester.lost(), 0);
     tester.write(THAWED + SILENT_MS);
-    assert_eq!(tester.members(), 0);
+    assert_eq!(tester.lost(), 2);
 }
 
 #[test]
@@ -54,11 +59,21 @@ fn after_a_pause_a_connection_that_is_closed_proves_nothing() {
         tester.leader.closed(THAWED, id(node));
     }
     tester.pass(THAWED..THAWED + RETURN_MS + SILENT_MS - 100, 0..0);
-    assert_eq!(tester.members(), 2);
+    assert_eq!(tester.lost(), 0);
     // They reconnect at the last moment.
     tester.beat_all(THAWED + RETURN_MS + SILENT_MS - 50, 1..3);
     tester.pass(THAWED + RETURN_MS + SILENT_MS..THAWED + 20_000, 1..3);
     assert_eq!(tester.table().shares().into_values().collect::<Vec<_>>(), [8192, 8192]);
+}
+
+#[test]
+fn without_the_rule_pause_healthy_nodes_are_lost() {
+    for (pause, lost) in [(true, 0), (false, 2)] {
+        let mut tester = Tester::with_two();
+        tester.leader.rules.pause = pause;
+        (1..3).for_each(|node| drop(tester.leader.closed(THAWED, id(node))));
+        assert_eq!(tester.lost(), lost);
+    }
 }
 
 #[test]
@@ -71,9 +86,9 @@ fn what_lay_in_the_sockets_is_no_proof_of_life() {
         tester.leader.closed(THAWED + 1, id(node));
     }
     tester.pass(THAWED + 2..THAWED + RETURN_MS + 1000, 0..0);
-    assert_eq!(tester.members(), 2, "their leases have ended, but they may yet be back");
+    assert_eq!(tester.lost(), 0, "their leases have ended, but they may yet be back");
     tester.pass(THAWED + RETURN_MS + 1000..THAWED + RETURN_MS + SILENT_MS + 50, 0..0);
-    assert_eq!(tester.members(), 0);
+    assert_eq!(tester.lost(), 2);
 }
 
 #[test]
@@ -90,8 +105,8 @@ fn after_a_pause_nothing_moves_before_all_members_were_heard() {
     tester.beat_all(THAWED + RETURN_MS, 1..3);
     tester.beat(THAWED + RETURN_MS, 4);
     for now in (THAWED + RETURN_MS..=THAWED + RETURN_MS + DEBOUNCE_MS).step_by(50) {
-        tester.beat_all(now, 1..3);
-        tester.beat(now, 4);
+        tester.confirm_all(now, 1..3);
+        tester.confirm_all(now, 4..5);
         tester.write(now);
     }
     assert_eq!((tester.members(), tester.leader.releasing()), (3, THIRD.into()));
@@ -102,7 +117,7 @@ fn after_a_start_slots_stay_until_their_primary_was_heard() {
     let mut tester = Tester::new(with_one_primary());
     tester.pass(0..BEGIN + SILENT_MS, 2..3);
     assert_eq!((tester.members(), tester.leader.releasing()), (2, 0), "it may copy keys");
-    // Its release copies none, so there is nothing to wait for.
+    // It copies none, so there is nothing to wait for.
     let epoch = tester.table().epoch;
     tester.beat_with(BEGIN + SILENT_MS - 1, 1, |heartbeat| heartbeat.epoch = epoch);
     tester.write(BEGIN + SILENT_MS);
@@ -118,7 +133,7 @@ fn after_a_pause_slots_stay_until_their_primary_was_heard() {
             let copied = Copied { steps: now, ..Copied::default() };
             (heartbeat.epoch, heartbeat.copied) = (epoch, Some(Box::new(copied)));
         });
-        tester.beat(now, 2);
+        tester.confirm_all(now, 2..3);
         tester.write(now);
     }
     assert_eq!((tester.members(), tester.leader.releasing()), (2, 0), "nothing is copied");

@@ -14,9 +14,7 @@ struct Scene(Tester, u64);
 
 impl Scene {
     fn of(table: Table) -> Self {
-        let mut tester = Tester::new(table);
-        tester.leader.set_level(1);
-        Scene(tester, 0)
+        Scene(Tester::new(table), 0)
     }
 
     fn paired() -> Self {
@@ -47,11 +45,11 @@ impl Scene {
 }
 
 #[test]
-fn a_standby_waits_for_the_feature_level_and_for_its_port() {
-    let mut scene = Scene(Tester::new(Table::default()), 0);
-    assert_eq!(scene.run(4000, &[PRIMARY, STANDBY]), [(1, None)]);
-    assert!(!serde_json::to_string(scene.0.table()).unwrap().contains("standbys"));
-    scene.0.leader.set_level(1);
+fn a_standby_waits_for_its_port() {
+    let mut scene = Scene::of(Table::default());
+    assert_eq!(scene.run(4000, &[PRIMARY]), [(1, None)]);
+    scene.0.leader.set_ports(scene.1, Some(Ports::default()));
+    assert_eq!(scene.run(1000, &[PRIMARY, STANDBY]), [(1, None)]);
     let mut ports = Ports::default();
     ports.set_nodes(scene.0.leader.newcomers(scene.1));
     for (port, standby) in [(Port::Closed("refused".into()), None), (Port::Open, Some(2))] {
@@ -65,7 +63,7 @@ fn a_standby_waits_for_the_feature_level_and_for_its_port() {
 fn nodes_that_return_with_other_ids_keep_their_roles() {
     let mut scene = Scene::paired();
     assert_eq!(scene.run(4000, &[(3, 1, false), STANDBY]), [(2, Some(3))]);
-    assert_eq!(scene.run(4000, &[]), []);
+    assert_eq!(scene.run(4000, &[]), [(2, Some(3))], "no node could take the slots");
     assert_eq!(scene.run(4000, &[(4, 1, false), (5, 2, true)]), [(5, Some(4))]);
     assert_eq!(scene.run(4000, &[(4, 1, false)]), [(4, None)]);
     assert_eq!(scene.0.table().failover_state.as_ref().unwrap().roles, []);
@@ -84,9 +82,13 @@ fn roles_outlast_a_stop_of_the_cluster() {
     let mut scene = Scene::paired();
     scene.run(4000, &[STANDBY]);
     scene.run(1000, &[PRIMARY, STANDBY]);
-    let table = scene.0.table();
-    let file = serde_json::to_string(&table.parked(table.epoch + 1)).unwrap();
+    let mut table = scene.0.table().clone();
+    // Only the primary has saved its keys.
+    table.set_stream(0, None);
+    table.begin_tenure(0, (1, true, false), 0);
+    let file = serde_json::to_string(&table).unwrap();
     let mut scene = Scene::of(serde_json::from_str(&file).unwrap());
+    scene.0.leader.set_timeouts(0, 60_000);
     assert_eq!(scene.run(8000, &[PRIMARY]), [(2, None)]);
     assert_eq!(scene.run(2000, &[PRIMARY, STANDBY]), [(2, Some(1))]);
 }
@@ -105,7 +107,6 @@ fn a_new_leader_promotes_when_the_last_leases_have_ended() {
 #[test]
 fn a_new_leader_lets_requests_wait_for_a_standby_that_has_not_reported_yet() {
     let mut scene = Scene::of(Table::default());
-    scene.0.leader.set_level(3);
     assert_eq!(scene.run(4000, &[PRIMARY, STANDBY]), [(1, Some(2))]);
     let Scene(mut tester, now) = scene;
     // As a follower, the leader has heard only the primary, or the standby too.
@@ -135,33 +136,37 @@ fn successors_chain_and_count_as_moves() {
     assert!(moves.has_moved(0) && moves.has_new_primaries() && moves.are_hidden());
 }
 
-/// It has the only complete copy of the slots if their handover has failed, even though the release names another node.
+/// The node has the only complete copy of the slots if their handover has failed.
 #[test]
-fn a_leaving_node_stays_until_an_interrupted_handover_is_settled() {
+fn a_leaving_node_stays_until_its_handover_is_settled() {
     let mut table = Scene::paired().0.table().clone();
     let receiver = table.number(id(1));
     let leaver = table.admit(Member { id: id(3), address: "m3:1".to_owned(), capacity: 1 << 30 });
     table.epoch += 1;
     table.set_primary(0..100, Some(leaver));
+    let before = table.clone();
     table.epoch += 1;
     table.take(0..100, receiver);
+    table.note_givers(&before);
     let moves = Moves::begun(&table);
-    let stays = |releases: &[Release]| {
+    let stays = |table: &Table| {
         let next = plan(Situation {
-            table: &table,
+            table,
             epoch: table.epoch + 1,
             lost: &[],
             absent: &[],
             leaving: &[id(3)],
             joining: Vec::new(),
-            releases,
+            releases: &[],
             step: 0,
             moves: &moves,
             is_copied: &|_, _| true,
         });
         next.is_none_or(|next| next.table.number(id(3)).is_some())
     };
-    // During a takeover, slots without a primary wait for the member that is being replaced.
-    assert!(stays(&[Release { slots: 0..100, from: id(1), epoch: table.epoch }]));
-    assert!(!stays(&[]));
+    assert!(stays(&table));
+    let mut settled = Table { epoch: table.epoch + 1, ..table.clone() };
+    settled.set_primary(0..100, receiver);
+    settled.note_givers(&table);
+    assert!(!stays(&settled));
 }

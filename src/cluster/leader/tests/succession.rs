@@ -36,7 +36,9 @@ fn primaries_have_leases_at_once() {
     }
     // Another incarnation of the node may still hold a lease.
     let restarted = |heartbeat: &mut Heartbeat| heartbeat.incarnation = 2;
-    assert_eq!(tester.beat_with(10_020, 1, restarted), None);
+    assert_eq!(tester.beat_with(10_020, 1, restarted).unwrap().lease_ms, 0);
+    tester.write(10_020);
+    assert_eq!(tester.beat_with(10_030, 1, restarted), None);
 }
 
 #[test]
@@ -55,10 +57,11 @@ fn slots_move_when_older_leases_have_ended() {
 }
 
 #[test]
-fn slots_between_two_primaries_wait_for_all_members() {
+fn slots_between_two_primaries_wait_for_the_last_one() {
     let before = table();
     let mut table = Table { epoch: before.epoch + 1, ..before.clone() };
-    table.set_primary(0..100, None);
+    table.set_primary(9000..9100, None);
+    table.note_givers(&before);
     let epoch = table.epoch;
     let mut tester = elected(table, &[(1, epoch), (2, before.epoch)]);
     assert_eq!(tester.leader.releasing(), 100);
@@ -76,12 +79,14 @@ fn slots_between_two_primaries_wait_for_all_members() {
 }
 
 #[test]
-fn slots_that_all_members_have_given_up_do_not_wait() {
-    let mut table = table();
-    table.epoch += 1;
+fn slots_that_their_primary_has_given_up_do_not_wait() {
+    let before = table();
+    let mut table = Table { epoch: before.epoch + 1, ..before.clone() };
     table.set_primary(0..100, None);
+    table.note_givers(&before);
     let epoch = table.epoch;
     let mut tester = elected(table, &[(1, epoch), (2, epoch)]);
+    tester.confirm_all(10_050, 1..2);
     tester.write(10_050);
     assert_eq!(tester.table().epoch, epoch + 1);
     assert!(tester.table().slots.iter().all(|(_, slot)| slot.primary.is_some()));
@@ -93,7 +98,8 @@ fn slots_go_where_their_keys_are() {
     table.epoch += 1;
     for node in [3, 4] {
         let address = format!("h:{node}");
-        table.admit(Member { id: id(node), address, capacity: 1 << 30 });
+        let number = table.admit(Member { id: id(node), address, capacity: 1 << 30 });
+        table.begin_tenure(number, (1, false, false), 0);
     }
     let number = table.number(id(4));
     // Nobody owns the first slots, and node 1 has copied the next ones.

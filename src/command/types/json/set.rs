@@ -223,6 +223,5 @@ pub(crate) fn check_mset(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    cx.server.check_level_of(&TYPE)?;
     Drafts::of(cx, args.inner(1)).map(|_| reply.ok())
 }

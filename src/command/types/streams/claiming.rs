@@ -6,22 +6,12 @@ use super::{ids, put_id_and_fields};
 use crate::collections::stream::{GroupMut, Id, Reclaimed, Stream};
 use crate::command::options::{int, key, upper};
 use crate::command::row::Context;
-use crate::feature::Feature;
 use crate::resp::{Args, Error, Reply};
 use crate::state::BlockingRequest;
 use std::time::Duration;
 
 /// How often a blocked request with CLAIM looks for entries. No write announces that an entry has become idle.
 pub(crate) const CLAIM_POLL: Duration = Duration::from_millis(100);
-
-/// Refuses XNACK and CLAIM while a standby or the next primary of the stream may not know them. A journal is exempt: its
-/// sender has checked.
-pub(crate) fn check_claiming(cx: &Context<'_, '_>) -> Result<(), Error> {
-    if cx.session.is_import() {
-        return Ok(());
-    }
-    cx.server.check_feature(Feature::ReleasedEntries, "XNACK and CLAIM")
-}
 
 /// What XNACK does to the delivery count.
 #[derive(Clone, Copy)]
@@ -103,7 +93,6 @@ pub(crate) fn xnack(
         return Err(no_group(key(args), name, ""));
     }
     let Release { ids, recount, force } = Release::parse(args)?;
-    check_claiming(cx)?;
     change_group(cx, (key(args), name), |group| {
         let release = |id: &Id| group.release(*id, |count| recount.of(count), force);
         let released = ids.into_iter().filter(release).count();

@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP.
 
-use super::claiming::{Claiming, check_claiming, put_reclaimed};
+use super::claiming::{Claiming, put_reclaimed};
 use super::groups::{change_group, no_group};
 use super::{ids, put_entries, put_entry};
 use crate::collections::stream::{Entry, Id, Stream};
@@ -414,7 +414,6 @@ fn claim_and_read(
             return Err(Error::from(text));
         }
     }
-    check_claiming(cx)?;
     let claiming = Claiming { consumer, min_idle, count, acknowledged, now: cx.unix_ms() };
     let (mut parts, mut due) = (Output::default(), 0);
     for &(key, last) in streams {

@@ -6,7 +6,6 @@
 use super::{KEYS_AT_ONCE, MOVING, PAUSE, Task, checked};
 use crate::config::Setting;
 use crate::coordinator::router::dedicated::{self, DedicatedLink};
-use crate::feature::Feature;
 use crate::resp::{self, Args, Error, Output, Proto, Reply, raw};
 use crate::search::{
     self, Allowance, Answer, Claim, Grant, Known, Question, Request, Results, Wanted,
@@ -160,11 +159,9 @@ impl Inquiry<'_> {
             }
             corpus = Some(answer.corpus);
         }
-        let is_staged = self.task.server().metadata.supports(Feature::StagedQueries);
         let mut repeats = 0;
         let results = loop {
-            let wanted = if is_staged { Wanted::Ranks } else { Wanted::Rows }(corpus.clone());
-            let answer = self.ask(wanted, grant.claim.bytes).await?;
+            let answer = self.ask(Wanted::Ranks(corpus.clone()), grant.claim.bytes).await?;
             if let Err(error) = answer.check_built() {
                 return Ok(Attempt::Building(error));
             }

@@ -154,7 +154,7 @@ async fn ask(line: &Line, node: &Arc<Control>) -> Result<Answer> {
             (_, Some(ErrorCode::Busy)) => return Ok(Answer::Busy),
             (_, Some(ErrorCode::TryAgain)) => bail!("it answers: {}", text_of(&reply)),
             _ if offset.is_some() => return Ok(Answer::Gap),
-            // An earlier release does not know the request.
+            // The subscriptions work without a backlog, but do not outlast a failover.
             _ => {}
         }
     }

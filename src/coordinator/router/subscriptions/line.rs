@@ -104,7 +104,7 @@ struct Sent {
 pub(super) enum Backlog {
     /// The line has not been connected yet, so no client relies on it.
     Unknown,
-    /// Nothing: the node is in no cluster, or runs an earlier release.
+    /// Nothing: the node is in no cluster.
     Missing,
     /// The backlog with this id.
     Kept(u64),

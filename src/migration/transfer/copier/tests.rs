@@ -163,18 +163,15 @@ async fn connection(port: &TcpListener) -> TcpStream {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn keys_are_copied_again_if_their_transfer_has_failed_when_a_table_takes_the_slots() {
+async fn slots_stay_if_their_transfer_has_failed_when_a_table_takes_them() {
     let (mut copier, mut table) = (copier(), Table::default());
-    let (port, address) = next_primary().await;
-    table.admit(Member { id: OTHER, address, capacity: 1 });
+    table.admit(Member { id: OTHER, address: "h:2".to_owned(), capacity: 1 });
     copier.set_moves(&[Move { slots: 0..20, to: OTHER }], &table);
     let (asked, handovers) = run(&mut copier);
     handovers.send_modify(|progress| progress.is_complete = true);
     drop((asked, handovers));
-    let gone = vec![(0..9, 7)];
-    assert!(copier.hand_over(&gone, 0), "the keys are still here");
-    connection(&port).await;
-    assert!(!copier.hand_over(&gone, HAND_OVER_MS), "clients wait for the slots");
+    assert!(!copier.hand_over(&vec![(0..9, 7)], 0), "clients wait for the slots");
+    assert_eq!(copier.take_kept().len(), 9);
     assert!(copier.transfers.is_empty());
 }
 
@@ -183,7 +180,7 @@ async fn keys_are_copied_again_if_their_transfer_fails_when_a_table_takes_the_sl
     let (mut copier, mut slots) = (copier(), SlotSet::default());
     let (port, address) = next_primary().await;
     slots.insert(0..20);
-    copier.start(OTHER, address, slots, None);
+    copier.start(OTHER, address, slots);
     let first = connection(&port).await;
     copier.transfers[0].taken.try_send(vec![(0..9, 7)]).unwrap();
     drop(first);
@@ -198,7 +195,8 @@ async fn keys_are_not_lost_if_the_next_primary_is_unreachable_for_a_moment() {
     let (mut copier, mut slots) = (copier(), SlotSet::default());
     let (port, address) = next_primary().await;
     slots.insert(0..9);
-    copier.start(OTHER, address, slots, Some(vec![(0..9, 7)]));
+    copier.start(OTHER, address, slots);
+    copier.transfers[0].taken.try_send(vec![(0..9, 7)]).unwrap();
     for _ in 0..3 {
         tokio::select! {
             next = connection(&port) => drop(next),

@@ -13,15 +13,15 @@ pub(crate) enum Kind {
     Waits = 2,
     Libraries = 3,
     Tickets = 4,
-    /// The primary's monotonic clock, at the end of a round with changes. This and the following need feature level 2.
+    /// The primary's monotonic clock, at the end of a round with changes.
     Position = 5,
     /// The standby syncs its log before it acknowledges the round.
     Sync = 6,
     /// In files: the rules of `colocate`.
     Rules = 7,
-    /// Completion records. They need feature level 3.
+    /// Completion records.
     Completions = 8,
-    /// The messages and subscriptions of coordinators. They need feature level 4.
+    /// The messages and subscriptions of coordinators.
     Messages = 9,
     /// The import that is under way. It needs feature level 5.
     Import = 10,

@@ -31,7 +31,7 @@ pub(super) enum News {
     Ended,
 }
 
-/// The fields of a step are its mode, its events and its request. With `has_reply`, which needs feature level 3, the mode
+/// The fields of a step are its mode, its events and its request. With `has_reply`, the mode
 /// has four bytes instead of two, and the drafted reply follows them.
 fn encode_step(step: &Step, has_reply: bool) -> Option<Vec<u8>> {
     let mut mode = vec![step.db, step.is_quiet.into()];

@@ -35,7 +35,7 @@ pub(crate) enum Replying {
     Now,
     /// `QUEUE`: within the reply to the commit.
     AtCommit,
-    /// `APPLY`: never, since the coordinator has computed the reply from its copies. Needs feature level 4.
+    /// `APPLY`: never, since the coordinator has computed the reply from its copies.
     Never,
 }
 
@@ -57,7 +57,7 @@ pub(crate) enum Verb<'a> {
     Open,
     /// Locks encoded [`Slots`](super::Slots).
     Lock { how: Locking, epoch: Epoch, slots: &'a [u8] },
-    /// Adds a command. `member` is the position of its request in a batch; all but 0 need feature level 4.
+    /// Adds a command. `member` is the position of its request in a batch.
     Add { replying: Replying, mode: ClientMode, member: u16, events: &'a [u8] },
     /// Attributes the following writes to a tracking link, and a read of the key.
     Track { client: u64, key: Option<&'a [u8]> },
@@ -71,8 +71,6 @@ pub(crate) enum Verb<'a> {
     End,
     /// Leaves the outcome to the parties (`cluster/commit.rs`).
     Seal,
-    /// Asks about a locked key: it is `ready`, `promised` to notified clients, of an `other` type, or there is `none`.
-    Probe { db: u8, kind: Kind, key: &'a [u8] },
     /// Blocks a request whose first attempt has found nothing, without a timeout.
     Block(ClientMode),
     /// Ends a blocked request. The reply is its outcome, `+OK` if that will be pushed, or 0 if the id is unknown.
@@ -80,7 +78,6 @@ pub(crate) enum Verb<'a> {
     /// Confirms that outcome.
     Forget,
     /// Seals a transaction, and asks for the reply to its commit. That is empty after an abort, and 0 if it is unknown.
-    /// This and the following verbs need feature level 3.
     Outcome,
     /// Gives this connection the id, and asks for completion records. The next request has the number 1.
     Register,
@@ -88,8 +85,7 @@ pub(crate) enum Verb<'a> {
     Confirm { number: u64 },
     /// Closes the connection with the id. The reply has its records, or is 0 if the id is unknown.
     Report,
-    /// Asks for the Unix time of the commands, which is fixed from then on, and for [`VALUE_SETTINGS`]. This and the
-    /// following verbs need feature level 4.
+    /// Asks for the Unix time of the commands, which is fixed from then on, and for [`VALUE_SETTINGS`].
     Clock,
     /// Moves that time forward, before any write is drafted.
     Advance { ms: u64 },
@@ -181,7 +177,6 @@ impl<'a> Verb<'a> {
             Verb::Commit { bytes_max } => put(&[b"COMMIT", one.format(bytes_max).as_bytes()]),
             Verb::End => put(&[b"END"]),
             Verb::Seal => put(&[b"SEAL"]),
-            Verb::Probe { db, kind, key } => put(&[b"PROBE", &[db], kind.name().as_bytes(), key]),
             Verb::Block(mode) => put(&[b"BLOCK", &mode.encode()]),
             Verb::Cancel => put(&[b"CANCEL"]),
             Verb::Forget => put(&[b"FORGET"]),
@@ -230,16 +225,12 @@ impl<'a> Verb<'a> {
             (b"COMMIT", 2) => Verb::Commit { bytes_max: number(args.at(1))? },
             (b"END", 1) => Verb::End,
             (b"SEAL", 1) => Verb::Seal,
-            (name @ (b"PROBE" | b"COUNT"), 4) => {
+            (b"COUNT", 4) => {
                 let kind = [Kind::List, Kind::Zset]
                     .into_iter()
                     .find(|it| args.at(2) == it.name().as_bytes());
                 let (&[db], Some(kind)) = (args.at(1), kind) else { return Err(Error::SYNTAX) };
-                let (db, key) = (database(db)?, args.at(3));
-                match name {
-                    b"PROBE" => Verb::Probe { db, kind, key },
-                    _ => Verb::Count { db, kind, key },
-                }
+                Verb::Count { db: database(db)?, kind, key: args.at(3) }
             }
             (b"CANCEL", 1) => Verb::Cancel,
             (b"FORGET", 1) => Verb::Forget,
@@ -294,7 +285,6 @@ mod tests {
             (Verb::Commit { bytes_max: 80 }, "COMMIT 80"),
             (Verb::End, "END"),
             (Verb::Seal, "SEAL"),
-            (Verb::Probe { db: 5, kind: Kind::Zset, key: b"k" }, "PROBE \x05 zset k"),
             (Verb::Block(mode), "BLOCK \x05\x03\x01 BLPOP k 0"),
             (Verb::Cancel, "CANCEL"),
             (Verb::Forget, "FORGET"),
