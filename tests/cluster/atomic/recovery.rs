@@ -214,8 +214,8 @@ fn a_transaction_that_waits_ends_with_the_lease_and_reads_nothing() {
     let (epoch, slot) = (waiter.epoch.clone(), slot_of(keys[0].as_bytes()).to_le_bytes());
     assert_eq!(waiter.say(0, waiting, &[b"AWAIT", epoch.as_bytes(), &slot]).text(), "WAIT");
     // A blocking pop across nodes asks this about each of its keys.
-    let probe: [&[u8]; 4] = [b"PROBE", b"\0", b"list", keys[0].as_bytes()];
-    let mut reply = waiter.say(0, unique(), &probe);
+    let count: [&[u8]; 4] = [b"COUNT", b"\0", b"list", keys[0].as_bytes()];
+    let mut reply = waiter.say(0, unique(), &count);
     assert!(is_error(&reply, "ABORTED"), "without a lock: {reply:?}");
 
     cluster.authority().server.freeze();
@@ -223,7 +223,7 @@ fn a_transaction_that_waits_ends_with_the_lease_and_reads_nothing() {
     assert_eq!(push.items(), [Value::Int(waiting as i64)]);
     cluster.authority().server.thaw();
     wait_for("the node has a lease", || {
-        reply = waiter.say(0, waiting, &probe);
+        reply = waiter.say(0, waiting, &count);
         !is_error(&reply, "CLUSTERDOWN")
     });
     assert!(is_error(&reply, "ABORTED"), "{reply:?}");
