@@ -368,6 +368,9 @@ fn a_restricted_user_sees_no_compressed_size() {
             let report: serde_json::Value = serde_json::from_str(&report).unwrap();
             let bytes =
                 ["/cache/used_bytes", "/prefixes/list/0/bytes", "/types/0/bytes", "/compression"];
+            let alone = conn.cmd("LARDER STATS JSON cache").text();
+            let alone: serde_json::Value = serde_json::from_str(&alone).unwrap();
+            assert_eq!(alone["cache"]["used_bytes"], report["cache"]["used_bytes"]);
             let stats = conn.cmd("MEMORY STATS");
             (
                 info.lines().filter(is_size).map(str::to_owned).collect::<Vec<_>>(),

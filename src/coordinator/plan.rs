@@ -350,9 +350,9 @@ pub(super) fn local_and_nodes(
         }
         Merge::Report => {
             let form = Form::parse(args, 2)?;
-            let mut words: Vec<&[u8]> = vec![b"LARDER", b"STATS", b"JSON"];
-            words.extend(form.of_nodes().into_iter().map(str::as_bytes));
-            let request = ArgsBuf::build(&words);
+            // Nodes send all sections, since the merged ones depend on each other. Without `compression`, for example,
+            // `cache` would show compressed sizes to a user who must not see them.
+            let request = ArgsBuf::build(&[b"LARDER", b"STATS", b"JSON"]);
             let sign_of_life = ArgsBuf::build(&[b"PING"]);
             let all = known.shown();
             let parts = up.into_iter().map(|node| {
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_asked_for_the_sections_that_are_wanted() {
+    fn nodes_are_asked_for_all_sections() {
         let asked = |line: &str| {
             let args = request(line);
             let merge = Merge::Report;
@@ -505,9 +505,7 @@ mod tests {
             words.collect::<Vec<_>>().join(" ")
         };
         assert_eq!(asked("LARDER STATS TEXT"), "LARDER STATS JSON");
-        let lines = "LARDER STATS JSON server cluster traffic cache";
-        assert_eq!(asked("LARDER STATS nodes"), format!("{lines} latency"));
-        assert_eq!(asked("LARDER STATS ages CACHE"), format!("{lines} latency ages"));
+        assert_eq!(asked("LARDER STATS ages CACHE"), "LARDER STATS JSON");
     }
 
     #[test]

@@ -6,12 +6,6 @@ use crate::resp::{Args, Error, Reply};
 use serde_json::{Map, Value};
 use std::fmt::Write;
 
-/// Sections that a coordinator needs for the lines of its nodes, and for the shares of hot keys.
-const NODE_LINES: [&str; 5] = ["server", "cluster", "traffic", "cache", "latency"];
-
-/// Sections that a coordinator does not request from its nodes.
-const NOT_OF_NODES: [&str; 4] = ["commands", "errors", "nodes", "standbys"];
-
 /// The requested format and sections of a report.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Form {
@@ -58,16 +52,6 @@ impl Form {
     /// Returns whether one of these sections is requested.
     pub(crate) fn wants(&self, sections: &[&str]) -> bool {
         self.sections.is_empty() || self.sections.iter().any(|wanted| sections.contains(wanted))
-    }
-
-    /// Returns the sections that a coordinator requests from its nodes for a report in this form; empty for all.
-    pub(crate) fn of_nodes(&self) -> Vec<&'static str> {
-        if self.sections.is_empty() {
-            return Vec::new();
-        }
-        let wanted = |name: &&str| self.sections.contains(name) && !NOT_OF_NODES.contains(name);
-        let all = SECTIONS.iter().map(|(name, _)| *name);
-        all.filter(|name| NODE_LINES.contains(name) || wanted(name)).collect()
     }
 
     /// Writes a report in this form.
