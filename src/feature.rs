@@ -22,6 +22,12 @@ pub(crate) enum Feature {
     ResidentCopies,
     /// Nodes answer whether their keys would fit under a setting.
     RoomChecks,
+    /// Nodes order batches by numbers, and check reads. `atomicity` is `strict` by default.
+    NumberedBatches,
+    /// Client ids are unique in the cluster, and commands about clients or about the server reach all servers.
+    ClusterWideCommands,
+    /// Subscribers get the messages of all channels in one order, and KEYS and DBSIZE see one moment.
+    OneOrderOfMessages,
 }
 
 impl Feature {
@@ -31,6 +37,7 @@ impl Feature {
         use Feature::*;
         match self {
             LastingKeys | InheritedImports | ResidentCopies | RoomChecks => 5,
+            NumberedBatches | ClusterWideCommands | OneOrderOfMessages => 5,
         }
     }
 }

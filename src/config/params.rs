@@ -226,7 +226,7 @@ table! {
         "For tests: with --maxdisk, each value goes to disk at once, and each command reads it from there")),
     RedisVersion: row("Network", ("redis-version", "VERSION"), (Kind::Form(version), crate::resp::REDIS_VERSION), (Scope::Shared, Access::RunTime),
         "The version of Redis that INFO, HELLO and -v report\nFor applications that refuse an older server although their commands work. It changes no behaviour."),
-    Atomicity: with(&[Uniform], row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(Atomicity::NAMES), "transactions"), (Scope::Shared, Access::RunTime),
+    Atomicity: with(&[Uniform], row("Cluster", ("atomicity", "LEVEL"), (Kind::Choice(Atomicity::NAMES), "strict"), (Scope::Shared, Access::RunTime),
         "What is atomic across nodes: node, transactions or strict\nWith transactions: EXEC, scripts, and commands with several keys except MGET, MSET, DEL, UNLINK, EXISTS, TOUCH and JSON.MGET. With strict also those, and pipelined writes keep their order. With node nothing, as in a fixed list. At a coordinator, it holds for the whole cluster.")),
     Colocate: with(&[Uniform, AddsUp], row("Cluster", ("colocate", "PREFIX"), (Kind::Form(Rules::normalize), ""), (Scope::Shared, Access::RunTime),
         "Keep the keys and channels with this prefix on one node, such as bull:\nRepeat it, or separate up to 64 prefixes by spaces. At a coordinator, it holds for the whole cluster. Keys move when a prefix is added or removed, and their clients wait meanwhile.")),

@@ -3,6 +3,7 @@
 use super::colocation::AwareClients;
 use crate::cluster::metadata::{Edit, Edited, Metadata};
 use crate::cluster::now_ms;
+use crate::config::{PARAMS, Setting};
 use crate::feature::Feature;
 use crate::resp::Error;
 use parking_lot::Mutex;
@@ -30,6 +31,8 @@ pub(crate) struct Submitted {
 pub(crate) struct MetadataHandle {
     current: Mutex<Arc<Metadata>>,
     level: AtomicU16,
+    /// The cluster stores a value for `atomicity`, or has the feature level from which on `strict` is the default.
+    may_be_strict: AtomicBool,
     /// Clients are served only until `until_ms`.
     is_guarded: AtomicBool,
     /// Some member has leased metadata. Locked to write `is_guarded`.
@@ -63,6 +66,13 @@ impl MetadataHandle {
         self.level() >= feature.level()
     }
 
+    /// Returns false while the default of `atomicity` is `transactions`, because some members may be too old for a fast
+    /// `strict`.
+    #[inline]
+    pub(super) fn may_be_strict(&self) -> bool {
+        self.may_be_strict.load(Relaxed)
+    }
+
     pub(crate) fn current(&self) -> Arc<Metadata> {
         self.current.lock().clone()
     }
@@ -70,6 +80,8 @@ impl MetadataHandle {
     /// Records the metadata that has been applied.
     pub(crate) fn publish(&self, metadata: Arc<Metadata>) {
         self.level.store(metadata.stamp.level, Relaxed);
+        let is_stored = metadata.settings.contains_key(PARAMS[Setting::Atomicity as usize].name);
+        self.may_be_strict.store(is_stored || self.supports(Feature::NumberedBatches), Relaxed);
         if metadata.stamp.is_leased {
             self.require_lease();
         }

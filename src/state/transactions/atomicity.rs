@@ -24,10 +24,10 @@ impl Server {
     /// Returns the level in force. Outside a cluster, nodes have no locks.
     #[inline]
     pub(crate) fn atomicity(&self) -> Atomicity {
-        if self.cluster_handle().is_some() {
-            self.config.choice_of(Setting::Atomicity)
-        } else {
-            Atomicity::Node
+        match self.config.choice_of(Setting::Atomicity) {
+            _ if self.cluster_handle().is_none() => Atomicity::Node,
+            Atomicity::Strict if !self.metadata.may_be_strict() => Atomicity::Transactions,
+            level => level,
         }
     }
 }

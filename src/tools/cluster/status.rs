@@ -48,7 +48,7 @@ pub(crate) fn run(options: &Options, as_json: bool) -> Result<ExitCode> {
             show(&mut connection, &overview)?;
             // The defaults go without saying.
             for (name, value, default) in [
-                ("atomicity", &overview.atomicity, "transactions"),
+                ("atomicity", &overview.atomicity, "strict"),
                 ("colocate", &overview.colocate, ""),
                 ("colocate-auto", &overview.colocate_auto, "yes"),
             ] {
