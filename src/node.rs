@@ -56,6 +56,8 @@ pub(crate) struct Node {
     full_at: Cell<u64>,
     /// Where commands of transactions across nodes are drafted.
     scratch: OnceCell<Box<Store>>,
+    /// This worker has told the store to note when its keys change.
+    keeps_ages: Cell<bool>,
 }
 
 impl Node {
@@ -87,6 +89,7 @@ impl Node {
             walks: Arc::new(Semaphore::new(WALKS_MAX)),
             full_at: Cell::new(0),
             scratch: OnceCell::new(),
+            keeps_ages: Cell::new(false),
         }
     }
 

@@ -31,6 +31,7 @@ mod standby;
 mod threads;
 mod timers;
 mod tls;
+mod turn;
 mod upkeep;
 mod workers;
 
@@ -49,6 +50,7 @@ pub(crate) use threads::start_on;
 pub(crate) use threads::{Running, start};
 pub(crate) use timers::{sleep, sleep_to_multiple, sleep_until, spawn_punctual, timeout};
 pub(crate) use tls::log_failed_handshake;
+pub(crate) use turn::Turn;
 pub(crate) use workers::Workers;
 
 pub(crate) use crate::config::canonical;

@@ -22,6 +22,7 @@ mod imports;
 mod lasting;
 mod lifecycle;
 mod machines;
+mod order;
 mod outages;
 mod pipelines;
 mod precedence;

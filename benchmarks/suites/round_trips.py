@@ -28,7 +28,7 @@ from statistics import median
 
 from harness import tables
 from harness.job import Job, Result
-from harness.machines import HOSTS
+from harness.machines import HOSTS, Machines
 from harness.relay import DistantMachines
 from harness.servers import SOCKET_SECONDS, BenchError, exchange, request
 
@@ -115,9 +115,10 @@ class WithClients(DistantMachines):
         self.set_network(seconds, 0)
         time.sleep(1)
 
-    def cpu(self, side: Side) -> float:
-        """Returns the CPU time of a side so far, from the clocks of its processes."""
-        return sum(time.clock_gettime(~self.processes[address].pid << 3 | 2) for address in side.processes)
+
+def cpu(machines: Machines, side: Side) -> float:
+    """Returns the CPU time of a side so far, from the clocks of its processes."""
+    return sum(time.clock_gettime(~machines.processes[address].pid << 3 | 2) for address in side.processes)
 
 
 def encode(commands: str, word_for: Callable[[str], str]) -> list[bytes]:
@@ -186,14 +187,14 @@ def variants(load: Repeated) -> list[bytes]:
     return [b"".join(encode(load.commands, word_for)) for _ in range(100_000 // (1 + load.commands.count(";")))]
 
 
-def repeat(clients: Sequence[socket.socket], requests: Iterator[bytes], lines: int, seconds: float) -> float:
-    """Keeps one request of each client in flight, whose replies have so many lines. Returns how many end in a second."""
+def repeat(clients: Sequence[socket.socket], requests: Iterator[tuple[bytes, int]], seconds: float) -> float:
+    """Keeps one request of each client in flight. Each comes with the lines of its replies. Returns how many end in a second."""
     with select.epoll() as poll:
         by_number, missing = {sock.fileno(): sock for sock in clients}, {}
         for number, sock in by_number.items():
             poll.register(sock, select.EPOLLIN)
-            sock.sendall(next(requests))
-            missing[number] = lines
+            data, missing[number] = next(requests)
+            sock.sendall(data)
         count, began = 0, time.monotonic()
         while missing:
             if not (ready := poll.poll(SOCKET_SECONDS)):
@@ -205,8 +206,8 @@ def repeat(clients: Sequence[socket.socket], requests: Iterator[bytes], lines: i
                 if missing[number]:
                     continue
                 if time.monotonic() - began < seconds:
-                    by_number[number].sendall(next(requests))
-                    missing[number], count = lines, count + 1
+                    (data, missing[number]), count = next(requests), count + 1
+                    by_number[number].sendall(data)
                 else:
                     del missing[number]
         return count / seconds
@@ -232,7 +233,7 @@ def show_popular(job: Job, note: str) -> str:
             with contextlib.ExitStack() as stack:
                 clients = open_clients(stack, side, CLIENTS)
                 lines = reply_lines(clients[0], next(requests))
-                return repeat(clients, requests, lines, job.seconds(1))
+                return repeat(clients, zip(requests, itertools.repeat(lines)), job.seconds(1))
 
         rounds = [[turn(side) for side in SIDES] for _ in range(job.rounds())]
         rates = [f"{median(it):,.0f}" for it in zip(*rounds, strict=True)]
@@ -268,7 +269,7 @@ def work(machines: WithClients, side: Side, workers: int, jobs: int, seconds: fl
             sock.sendall(pop)
             # Real workers time out at different moments.
             time.sleep(1 / workers)
-        before, end = machines.cpu(side), time.monotonic() + seconds
+        before, end = cpu(machines, side), time.monotonic() + seconds
         converse(producer, [request("LPUSH", random.choice(QUEUES[:5]), "job") for _ in range(jobs)])
         while jobs or time.monotonic() < end:
             if not (ready := poll.poll(SOCKET_SECONDS if workers else seconds)) and workers:
@@ -279,7 +280,7 @@ def work(machines: WithClients, side: Side, workers: int, jobs: int, seconds: fl
                     raise BenchError(f"unexpected reply: {got!r}")
                 jobs -= got != b"*-1\r\n"
                 clients[number].sendall(pop)
-        return machines.cpu(side) - before
+        return cpu(machines, side) - before
 
 
 def show_others(job: Job, machines: WithClients, note: str, cases: Sequence[str]) -> None:

@@ -29,6 +29,8 @@
 //! 12. *freeze*: a party takes no commit and answers nobody once it has begun to write that.
 //!
 //! And one that loads a log. For *confirm* and *answer*, the logs of a party and of its standby are synced first.
+//!
+//! The outcome of a numbered batch (`state/transactions/ledger/order.rs`) includes its number.
 
 use super::table::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
@@ -120,6 +122,9 @@ pub(crate) struct Inquiry {
     pub(crate) holder: NodeId,
     pub(crate) lost: BTreeSet<NodeId>,
     pub(crate) answer: Option<Stage>,
+    /// In an answer: see [`Commit::number`].
+    #[serde(default)]
+    pub(crate) number: u64,
 }
 
 impl Inquiry {
@@ -147,18 +152,24 @@ pub(crate) struct Commit {
     cleared: BTreeSet<NodeId>,
     is_sealed: bool,
     is_committed: bool,
+    /// For a numbered batch, the proposal of this party, and after the commit the number of the batch. Otherwise 0.
+    pub(crate) number: u64,
 }
 
 impl Commit {
     pub(crate) fn prepare(epoch: Epoch, others: Vec<Party>) -> Self {
         let (holders, lost, cleared) = Default::default();
-        Commit { epoch, others, holders, lost, cleared, is_sealed: false, is_committed: false }
+        let (is_sealed, is_committed, number) = (false, false, 0);
+        Commit { epoch, others, holders, lost, cleared, is_sealed, is_committed, number }
     }
 
     /// Encodes what a standby must know.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = self.epoch.to_le_bytes().to_vec();
-        bytes.push(self.is_committed.into());
+        bytes.push(u8::from(self.is_committed) | u8::from(self.number > 0) << 1);
+        if self.number > 0 {
+            bytes.extend(self.number.to_le_bytes());
+        }
         bytes.extend((self.others.len() as u32).to_le_bytes());
         bytes.extend(self.others.iter().flat_map(Party::encode));
         bytes.extend(self.lost.iter().filter(|_| holds(Rule::Inherit)).flat_map(|node| node.0));
@@ -168,7 +179,8 @@ impl Commit {
     /// Returns the state with which the standby would go on.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (epoch, rest) = bytes.split_first_chunk()?;
-        let (&is_committed, rest) = rest.split_first()?;
+        let (&flags, rest) = rest.split_first()?;
+        let (number, rest) = if flags & 2 != 0 { rest.split_first_chunk()? } else { (&[0; 8], rest) };
         let (count, rest) = rest.split_first_chunk()?;
         let (others, lost) =
             rest.split_at_checked(u32::from_le_bytes(*count) as usize * Party::BYTES)?;
@@ -176,7 +188,8 @@ impl Commit {
         Some(Commit {
             lost: lost.as_chunks().0.iter().copied().map(NodeId).collect(),
             is_sealed: true,
-            is_committed: is_committed != 0,
+            is_committed: flags & 1 != 0,
+            number: u64::from_le_bytes(*number),
             ..Commit::prepare(Epoch::from_le_bytes(*epoch), others)
         })
     }
@@ -241,6 +254,7 @@ impl Commit {
             holder: self.holders.get(&asked.node).copied().unwrap_or(asked.node),
             lost: self.lost.clone(),
             answer: None,
+            number: 0,
         };
         self.awaited().filter(|_| self.is_sealed).map(ask).collect()
     }
@@ -253,12 +267,13 @@ impl Commit {
         if self.is_committed { Stage::Committed } else { Stage::Prepared }
     }
 
-    pub(crate) fn answered(&mut self, Inquiry { asked, lost, answer, .. }: &Inquiry) {
+    pub(crate) fn answered(&mut self, Inquiry { asked, lost, answer, number, .. }: &Inquiry) {
         match answer {
             _ if self.lost.contains(&asked.node) => {}
             Some(Stage::Lost) => self.lose([asked.node]),
             Some(Stage::Committed) if !self.is_committed => {
                 (self.is_committed, self.cleared) = (true, [asked.node].into());
+                self.number = *number;
             }
             Some(Stage::Prepared) if self.is_committed && holds(Rule::Remember) => {}
             Some(_) if *lost == self.lost || !holds(Rule::Round) => {

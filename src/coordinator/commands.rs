@@ -29,7 +29,6 @@ use super::plan::merge::{Join, merged};
 use super::plan::users::{NOT_ENFORCED, as_user, carried};
 use super::plan::{self, Envelope, Part, Planned, Stop};
 use super::router::LinkChoice;
-use super::router::scheduler::member::Role;
 use super::router::scope::Scope;
 use super::router::scripts;
 use super::router::waiting::Request;
@@ -412,6 +411,14 @@ impl Service for Coordinator {
 
     fn begin_batch(&self) {}
 
+    fn is_spread<'r>(
+        &self,
+        requests: impl ExactSizeIterator<Item = Option<(Found, Args<'r>)>>,
+        wait: &Wait,
+    ) -> bool {
+        Coordinator::is_spread(self, requests, wait)
+    }
+
     fn execute(
         &self,
         (): &mut (),
@@ -426,8 +433,8 @@ impl Service for Coordinator {
             }
             // Scripts keep their order themselves.
             if found.row.run.runs.is_none() {
-                if Self::prefers_batch(call) && Self::may_queue(call, found, args) {
-                    return self.queue_request(call, (found, args), Role::Transaction);
+                if let Some(outcome) = self.begin_pipeline(call, found, args) {
+                    return outcome;
                 }
                 if !self.keeps_order(call, std::iter::once((found, args))) {
                     return Outcome::Wait;

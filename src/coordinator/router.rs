@@ -40,7 +40,7 @@ use bytes::Bytes;
 use returned::Returned;
 use routes::Routes;
 use scheduler::Scheduler;
-use scheduler::member::{Condition, Executed, Member, Mode, Recipient, Role, Single, Work};
+use scheduler::member::{Condition, Executed, Member, Mode, Recipient, Role, Single, Way, Work};
 use scripts::Lookups;
 use std::cell::{Ref, RefCell};
 use std::collections::HashMap;
@@ -180,11 +180,10 @@ impl Router {
         condition: Condition,
     ) -> impl Future<Output = Executed> + use<> {
         let (result, receiver) = oneshot::channel();
-        let recipient =
-            Recipient::Task(Box::new(Single { router: self.clone(), condition, result }));
-        self.shared()
-            .scheduler
-            .push(Member::new(origin, work, Role::Single, recipient), &self.server);
+        let recipient = Recipient::Task(Box::new(Single { condition, result }));
+        let mut member = Member::new(origin, work, (Role::Single, Way::Locked), recipient);
+        member.own = self.tracker.is_some().then(|| self.clone());
+        self.shared().scheduler.push(member, &self.server);
         async { receiver.await.unwrap_or_else(|_| Err(Error::STOPPING.into())) }
     }
 

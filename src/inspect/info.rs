@@ -557,6 +557,8 @@ fn larder_section(server: &Server, out: &mut String) -> Written {
         writeln!(out, "transaction_round_trips:{}\r", transactions.round_trips.load(Relaxed))?;
         writeln!(out, "transaction_batches:{}\r", transactions.batches.load(Relaxed))?;
         writeln!(out, "transaction_batched_requests:{}\r", transactions.batched.load(Relaxed))?;
+        writeln!(out, "checked_reads:{}\r", transactions.checked_reads.load(Relaxed))?;
+        writeln!(out, "repeated_reads:{}\r", transactions.repeated_reads.load(Relaxed))?;
         writeln!(out, "pipeline_waits:{}\r", transactions.pipeline_waits.load(Relaxed))?;
     } else if let Some(node) = server.cluster_handle().and(server.node()) {
         let (locked, in_doubt) = node.ledger.census();

@@ -17,9 +17,10 @@ use crate::command::{
 };
 use crate::coordinator::{Coordinator, Resumed};
 use crate::resp::{Args, ArgsBuf, Error, Output, Proto, Reply, is_nothing};
+use crate::server::Turn;
 use crate::server::{Call, Client, Outcome, Replies, Server, Session, sleep};
 use crate::state::colocation;
-use crate::state::transactions::ledger::SlotAccess;
+use crate::state::transactions::ledger::{SlotAccess, Uses};
 use crate::state::{Awaited, BlockingRequest, Ended, Need, NodeHandle, Position, Request, Waiter};
 use crate::stats::{Timestamp, WorkerStats};
 use crate::store::Keyspace;
@@ -185,8 +186,11 @@ fn is_served_here(server: &Server, key: &[u8]) -> bool {
 
 /// Locks a further key of a blocked request without waiting. Returns whether it may be used.
 fn try_use(node: &NodeHandle, keyspace: &mut Keyspace<'_>, key: &[u8], batch: Option<u64>) -> bool {
+    // A batch comes before the branches and requests that have marked the key and are still waiting.
+    let is_marked = || node.ledger.is_marked(&Uses::Keys([(node.store.hash(key), true)].into()), 0);
     is_served_here(&node.server, key)
         && keyspace.try_include(key)
+        && (batch.is_some() || !node.ledger.is_in_use() || !is_marked())
         && (!node.ledger.is_locked(slot_of(key))
             || batch.is_some_and(|id| node.ledger.is_locked_by(slot_of(key), id)))
 }
@@ -279,6 +283,7 @@ impl Node {
             positions,
             db,
             stand_in: OnceCell::new(),
+            turn: Default::default(),
             is_internal: call.session.is_routed(),
             recipient: Recipient::Client {
                 replies: Rc::downgrade(call.replies),
@@ -438,6 +443,8 @@ struct Waiting {
     recipient: Recipient,
     /// Waits for locked slots in its place.
     stand_in: OnceCell<Arc<Client>>,
+    /// Its place among the numbered branches, while a retry waits for those.
+    turn: RefCell<Option<Box<Turn>>>,
     ends_at: Option<Instant>,
     /// The duration of the first attempt.
     first_ns: u64,
@@ -549,13 +556,24 @@ impl Waiting {
             return true;
         }
         let stand_in = self.stand_in.get_or_init(|| Client::stand_in(&ticket.bell()));
-        let slots = locked::slots_of(command_of(&self.blocked), request.args());
-        let passage = ledger.pass(stand_in, slots, &self.node.server.config);
+        let (found, args) = (command_of(&self.blocked), request.args());
+        let mut turn = self.turn.take().map(|turn| *turn);
+        let passage = ledger.pass(stand_in, locked::slots_of(found, args), &self.node.server.config);
+        let waits = passage.and_then(|passage| {
+            if passage == SlotAccess::Locked {
+                return Ok(true);
+            }
+            let uses = locked::uses_of(&self.node, std::iter::once((found, args)));
+            let waits = locked::awaits_marks(&self.node, (stand_in, &mut turn), uses, || false);
+            self.turn.replace(turn.take().map(Box::new));
+            waits
+        });
         // Unlike other requests, it outlasts a transaction that takes too long.
-        passage.inspect_err(|_| ticket.call()).is_ok_and(|passage| passage != SlotAccess::Locked)
+        waits.inspect_err(|_| ticket.call()).is_ok_and(|waits| !waits)
     }
 
     fn end_turn(&self) {
+        self.turn.take();
         if let Some(stand_in) = self.stand_in.get() {
             self.node.ledger.end_turn(stand_in.id);
         }

@@ -120,19 +120,32 @@ impl Local {
     fn needs_link(&self, call: &Call<'_>, index: usize, is_script: bool) -> bool {
         let (Node { node, .. }, session) = (&self.executor(index).node, &*call.session);
         // Whether a script is better off in a batch depends on its last run.
-        let is_free = call.wait.is_nothing() || is_script && matches!(call.wait, Wait::Order);
-        // A write at another node must wait until this one is confirmed, which only a reply from a link tells.
-        let needs_confirmation = || {
-            call.server.atomicity() == Atomicity::Strict
-                && self.coordinator.router().sole().is_none()
-        };
+        let is_free = matches!(call.wait, Wait::Nothing | Wait::Branches(_))
+            || matches!(call.wait, Wait::Order)
+                && (is_script || call.server.atomicity() == Atomicity::Strict);
         !is_free
+            || session.routing.is_spread
             || session.is_internal()
             || session.client.is_inner()
             || node.intake.is_on()
             || node.server.pause.is_known()
             || !node.server.monitors.is_empty()
-            || node.replication.is_holding() && needs_confirmation()
+    }
+
+    /// Returns whether a request has to wait until the standby and the log of a local node have confirmed the client's
+    /// earlier ones. A failover could otherwise undo those, but keep this one. `index` is its own local node, if it has one.
+    #[inline(always)]
+    fn awaits_confirmation(&self, call: &mut Call<'_>, index: Option<usize>) -> bool {
+        let session = &*call.session;
+        let waits = (session.exposure.bits != 0 || session.routing.has_holds)
+            && index.is_none_or(|index| self.nodes.all()[index].bit != session.routing.executed_at)
+            && call.server.atomicity() == Atomicity::Strict
+            && self.coordinator.router().sole().is_none()
+            && !call.wait.has_begun();
+        if waits {
+            *call.wait = Wait::Confirmation;
+        }
+        waits
     }
 
     /// Returns whether a node has the code that a request runs, if it runs any. The coordinator finds unknown scripts.
@@ -193,6 +206,7 @@ impl Local {
         // If holding begins later, its first round has all that this reply reveals.
         if more != 0 || was_protected || local.handle.replication.is_holding() {
             let bits = more | local.exposure(found, || args, hash, was_protected);
+            call.session.routing.executed_at = local.bit;
             call.session.exposure.bits |= bits;
             call.session.exposure.nodes |= if bits != 0 { local.bit } else { 0 };
         }
@@ -290,6 +304,7 @@ impl Local {
     /// Tells local nodes that the client's request waits for their locks no longer. They would keep slots free for it.
     #[cold]
     fn withdraw(&self, call: &mut Call<'_>) {
+        drop(call.wait.take_turn());
         let bits = std::mem::take(&mut call.session.routing.waited_at);
         let nodes = self.nodes.all().iter().filter(|node| node.bit & bits != 0);
         nodes.for_each(|node| node.handle.ledger.withdraw(call.session.client.id));
@@ -319,7 +334,7 @@ impl Local {
                     *in_flight = InFlight::Remote(self.coordinator.router().table_number())
                 }
                 InFlight::Remote(_) => *in_flight = InFlight::Anywhere,
-                InFlight::Anywhere | InFlight::Ordered { .. } => {}
+                InFlight::Anywhere | InFlight::AtNodeOf(_) => {}
             }
         }
         outcome
@@ -376,6 +391,19 @@ impl Service for Local {
         }
     }
 
+    fn is_spread<'r>(
+        &self,
+        requests: impl ExactSizeIterator<Item = Option<(Found, Args<'r>)>>,
+        wait: &Wait,
+    ) -> bool {
+        // Local nodes execute requests in their order, and only a standby or a log could undo some of them.
+        let router = self.coordinator.router();
+        let is_holding = || self.nodes.all().iter().any(|it| it.handle.replication.is_holding());
+        router.sole().is_none()
+            && (!router.are_all_local() || is_holding())
+            && self.coordinator.is_spread(requests, wait)
+    }
+
     fn prefetch_elements<'r>(
         &self,
         held: &Held<'_>,
@@ -402,6 +430,10 @@ impl Service for Local {
             false => self.coordinator.router().place(found, *args),
         };
         let is_script = found.row.run.runs.is_some();
+        let index = if let Place::Local(index) = place { Some(index) } else { None };
+        if held.sole.is_none() && found.row.route != Route::Local && self.awaits_confirmation(call, index) {
+            return Outcome::Wait;
+        }
         if let Place::Local(index) = place
             && !self.needs_link(call, index, is_script)
         {
@@ -444,7 +476,11 @@ impl Service for Local {
         call: &mut Call<'_>,
         queue: &mut Queue,
     ) -> Outcome {
-        if let Some(index) = self.coordinator.node_of_queue(call, queue)
+        let index = self.coordinator.node_of_queue(call, queue);
+        if self.awaits_confirmation(call, index) {
+            return Outcome::Wait;
+        }
+        if let Some(index) = index
             && !self.needs_link(call, index, false)
             // Where other nodes take part, it is faster to follow the earlier requests on their link.
             && (self.is_in_turn(call) || held.sole.is_some() || call.session.watching.is_some())

@@ -4,12 +4,18 @@
 //!
 //! Before the commit, commands change only drafts. So nothing is ever undone, and the journal, walks, subscribers and
 //! blocked clients need not know of transactions.
+//!
+//! A `numbered` branch gets all its `commands` with the prepare, and needs no drafts. A checked `reading` is no transaction,
+//! but has the same form.
 
 mod apply;
 mod batch;
+mod commands;
 mod condense;
 mod draft;
 mod listing;
+mod numbered;
+mod reading;
 
 use super::member::NO_LEASE;
 use super::{Node, cold, intake, recording};
@@ -17,16 +23,18 @@ use crate::cluster::commit::{Commit, Party};
 use crate::cluster::{Fence, now_ms, slot_of};
 use crate::command::{Action, NO_PARTS, flag, lookup};
 use crate::resp::{Args, Error, Output, Proto, Reply};
-use crate::server::{Call, Outcome, Session, sleep};
+use crate::server::{Call, Client, Outcome, Server, Session, sleep};
 use crate::state::NodeHandle;
 use crate::state::colocation;
 use crate::state::transactions::ledger::verb::{
-    ClientMode, Locking, Replying, VALUE_SETTINGS, Verb, number,
+    ClientMode, Locking, Proposal, Replying, VALUE_SETTINGS, Verb, number,
 };
 use crate::state::transactions::ledger::{ABORTED, Claim, Slots, Step};
+use crate::state::transactions::packed::Unpacked;
 use crate::stats::clock::{from_unix, to_unix};
 use crate::store::{Policy, Store};
 use crate::task::spawn_local;
+use commands::Commands;
 use draft::Drafter;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +74,8 @@ impl Node {
             let done = self.follow(call, id, args.inner(3), &mut reply);
             done.inspect_err(|_| self.node.ledger.seal(id))
         });
+        // The verb may have committed or aborted the branch that others have waited for.
+        numbered::run_due(&self.node, call.stats, call.session);
         call.session.execution.in_exec = false;
         if let Err(error) = done {
             reply.out.clear();
@@ -78,6 +88,18 @@ impl Node {
 
     /// Returns whether a step must wait for cold values or for room. Unlike a lock, the disk waits for no transaction.
     fn waits_for_disk(&self, call: &mut Call<'_>, args: Args<'_>) -> bool {
+        if let Ok((Verb::Read { packed, .. } | Verb::Propose(Proposal { packed, .. }), _)) =
+            Verb::parse(args.inner(3))
+        {
+            let unpacked = Unpacked::new(packed);
+            let commands = unpacked.as_ref().and_then(|it| Commands::new(&self.store, it).ok());
+            return commands.is_some_and(|commands| {
+                let Ok(mut keyspace) = self.store.request(commands.shards, 0, call.now) else {
+                    return false;
+                };
+                cold::must_all_wait(&self.node, call, &mut keyspace, commands.requests()) == Ok(true)
+            });
+        }
         let Some((db, command)) = Verb::command_in(args) else { return false };
         let Ok(found) = lookup(command) else { return false };
         let keys = found.row.keys.positions(command).map(|at| command.at(at));
@@ -96,8 +118,8 @@ impl Node {
     ) -> Result<(), Error> {
         let (server, node, ledger) = (call.server, &self.node, &self.node.ledger);
         let cluster = server.member().ok_or(NO_PARTS)?;
-        let fence = cluster.fences.as_ref().ok_or(NO_PARTS)?.current();
-        let (verb, command_at) = Verb::parse(args)?;
+        let fences = cluster.fences.as_ref().ok_or(NO_PARTS)?;
+        let (fence, (verb, command_at)) = (fences.current(), Verb::parse(args)?);
         match verb {
             Verb::Open => {
                 let client = &call.session.client;
@@ -144,12 +166,18 @@ impl Node {
                 // The slots may have another primary, so what was read may be stale.
                 return if cluster.has_lease() { Ok(()) } else { Err(NO_LEASE) };
             }
+            Verb::Decide { number, bytes_max } => {
+                ledger.decide(id, number, bytes_max as usize)?;
+                reply.simple("WAIT");
+                return Ok(());
+            }
             _ if !fence.holds(now_ms()) => return Err(NO_LEASE),
             _ if cluster.stop.is_sealed() => return Err(Error::CLUSTER_DOWN),
             _ if colocation::hold().is_some_and(|hold| hold.is_frozen) => return Err(ABORTED),
             Verb::Lock { how, epoch, slots } => {
-                let (begins, waits) = (how != Locking::More, how == Locking::Await);
-                let claim = Claim { slots: Slots::decode(slots), epoch, begins, waits };
+                let (begins, is_shared) = (how != Locking::More, how == Locking::Share);
+                let waits = is_shared || how == Locking::Await;
+                let claim = Claim { slots: Slots::decode(slots), epoch, begins, waits, is_shared };
                 if !ledger.lock(
                     (id, &call.session.client),
                     claim,
@@ -158,6 +186,15 @@ impl Node {
                     reply.simple("WAIT");
                     return Ok(());
                 }
+            }
+            Verb::Propose(proposal) => {
+                let number = self.propose(call, (id, &fence), proposal)?;
+                reply.array(1);
+                reply.int(number as i64);
+                return Ok(());
+            }
+            Verb::Read { bytes_max, packed } => {
+                return self.read(call, fences, (packed, bytes_max as usize), reply);
             }
             Verb::Count { db, kind, key } => {
                 // `work` refuses a branch without locks. The coordinator cannot tell an aborted wait from a granted
@@ -191,9 +228,7 @@ impl Node {
                 Ok(())
             })?,
             Verb::Prepare { epoch, parties, needs_room } => {
-                let parties = parties.chunks(Party::BYTES).map(Party::decode);
-                let mut others: Vec<_> = parties.collect::<Option<_>>().ok_or(Error::SYNTAX)?;
-                others.retain(|party| party.node != cluster.id);
+                let (_, others) = parties_of(server, parties)?;
                 let keeps_outcome = server.hides_failovers();
                 ledger.work(id, |work| {
                     work.keeps_outcome = keeps_outcome;
@@ -207,9 +242,7 @@ impl Node {
                     }
                 })?;
                 if keeps_outcome {
-                    let outcomes = &server.waiters.delegated;
-                    outcomes.add(id, call.session.client.clone(), Arc::default());
-                    outcomes.note(&node.replication, id, bytes::Bytes::new());
+                    self.keep_outcome(call, id);
                 }
                 ledger.prepare(id, Commit::prepare(epoch, others))?;
                 if ledger.has_others(id) {
@@ -219,6 +252,13 @@ impl Node {
         }
         reply.ok();
         Ok(())
+    }
+
+    /// Keeps the reply to a commit from now on, for a coordinator that may have to ask this node or its standby again.
+    fn keep_outcome(&self, call: &Call<'_>, id: u64) {
+        let outcomes = &call.server.waiters.delegated;
+        outcomes.add(id, call.session.client.clone(), Arc::default());
+        outcomes.note(&self.node.replication, id, bytes::Bytes::new());
     }
 
     /// Executes [`Verb::Add`].
@@ -288,6 +328,22 @@ impl Node {
     }
 }
 
+/// Decodes the parties of a transaction. Returns all, and those other than this node.
+fn parties_of(server: &Server, encoded: &[u8]) -> Result<(Vec<Party>, Vec<Party>), Error> {
+    let all = encoded.chunks(Party::BYTES).map(Party::decode).collect::<Option<Vec<_>>>();
+    let (all, own) = (all.ok_or(Error::SYNTAX)?, server.member().ok_or(NO_PARTS)?.id);
+    let others = all.iter().filter(|party| party.node != own).copied().collect();
+    Ok((all, others))
+}
+
+/// Returns the session in which a branch runs without a request of its link.
+fn stand_in(client: Arc<Client>, server: &Server) -> Session {
+    let mut session = Session::new(client, server);
+    session.stand_in(true);
+    session.execution.in_exec = true;
+    session
+}
+
 async fn review(node: NodeHandle) {
     let server = &*node.server;
     loop {
@@ -300,12 +356,11 @@ async fn review(node: NodeHandle) {
             node.ledger.abort_waiting();
         }
         for due in node.ledger.review(&server.config) {
-            let mut session = Session::new(due.client.clone(), server);
-            session.stand_in(true);
-            session.execution.in_exec = true;
+            let mut session = stand_in(due.client.clone(), server);
             let mut unread = Output::default();
             let reply = &mut Reply::new(&mut unread, Proto::Resp2);
             apply::apply(&node, server.stats.worker(0), &mut session, due, UNREAD_BYTES_MAX, reply);
         }
+        numbered::run_due(&node, server.stats.worker(0), &mut stand_in(Client::inner(0), server));
     }
 }

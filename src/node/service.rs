@@ -385,7 +385,7 @@ fn run(
     drop(replies);
     let Err(error) = result else { return Outcome::Done { failed: false } };
     if std::mem::take(&mut call.session.execution.repeats_script) {
-        return Outcome::Wait;
+        return locked::repeat_script(node, call);
     }
     // A handler that runs out of memory has changed nothing, so the request counts as refused. A script may have
     // changed something.

@@ -11,7 +11,7 @@ use crate::command::{
 use crate::resp::{Args, Error, Output, Reply};
 use crate::server::{Call, Outcome, Queue, Server};
 use crate::spec::{Group, Spec};
-use crate::state::transactions::ledger::Slots;
+use crate::state::transactions::ledger::{Slots, Uses};
 use crate::state::{NodeHandle, Watching};
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{self, Bound, Keyspace};
@@ -53,7 +53,8 @@ pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, queue: &Queue) -> 
         return call.reject_request(server.scripts.running.busy().aborting_exec());
     };
     if node.ledger.is_in_use() {
-        match locked::must_wait(node, call, slots_of(queue, watching.as_deref())) {
+        let (slots, uses) = (|| slots_of(queue, watching.as_deref()), uses_of(node, queue, watching.as_deref()));
+        match locked::must_wait(node, call, slots, (uses, || false)) {
             Ok(false) => {}
             Ok(true) => {
                 call.session.watching = watching;
@@ -133,6 +134,18 @@ fn slots_of(queue: &Queue, watching: Option<&Watching>) -> Slots {
         slots.add(&if is_script { Slots::All } else { locked::slots_of(found, args) });
     }
     slots
+}
+
+/// Does the same for the keys that it must find unmarked.
+fn uses_of(node: &NodeHandle, queue: &Queue, watching: Option<&Watching>) -> Uses {
+    if queued(queue).any(|(found, _)| found.row.run.runs.is_some()) {
+        return Uses::Slots(Slots::All);
+    }
+    let mut uses = locked::uses_of(node, queued(queue));
+    if let (Uses::Keys(keys), Some(watching)) = (&mut uses, watching) {
+        keys.extend(watching.keys.iter().map(|(_, key)| (node.store.hash(key), false)));
+    }
+    uses
 }
 
 /// Executes the queued commands, and replies with the array of their replies.

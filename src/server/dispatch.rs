@@ -71,6 +71,15 @@ pub(crate) trait Service: 'static {
     /// are at most [`BATCH_MAX`] requests.
     fn hold<'a>(&'a self, _held: &mut Self::Held<'a>, _batch: impl Iterator<Item = (Found, u64)>) {}
 
+    /// Returns whether the requests of a batch need several nodes, and must keep their order. The first has waited for `wait`.
+    fn is_spread<'r>(
+        &self,
+        _requests: impl ExactSizeIterator<Item = Option<(Found, Args<'r>)>>,
+        _wait: &Wait,
+    ) -> bool {
+        false
+    }
+
     /// Prefetches more for requests of a batch that have the same command and routing key.
     fn prefetch_elements<'r>(
         &self,

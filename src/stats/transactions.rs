@@ -135,6 +135,9 @@ pub(crate) struct TransactionStats {
     pub(crate) largest_batch: AtomicU64,
     /// How often a connection had to stop executing its requests until replies had arrived.
     pub(crate) pipeline_waits: AtomicU64,
+    /// The requests that a batch of reads has answered without locks, and those whose keys had just changed.
+    pub(crate) checked_reads: AtomicU64,
+    pub(crate) repeated_reads: AtomicU64,
     by_prefix: Mutex<ByPrefix>,
     /// How often transactions have waited for each key.
     awaited: Mutex<Counts<Vec<u8>>>,
@@ -211,6 +214,8 @@ impl TransactionStats {
             &self.batched,
             &self.largest_batch,
             &self.pipeline_waits,
+            &self.checked_reads,
+            &self.repeated_reads,
         ] {
             counter.store(0, Relaxed);
         }

@@ -87,6 +87,8 @@ pub struct Keyspace<'a> {
     pub(crate) now: u64,
     /// Reads do not count as use.
     pub(crate) is_quiet: bool,
+    /// Reads count neither as hits nor as misses, since they have been executed before.
+    pub(crate) is_repeated: bool,
     /// The client whose commands change the keys, if it tracks keys; otherwise 0.
     writer: u64,
 }
@@ -120,6 +122,7 @@ impl<'a> Keyspace<'a> {
             db,
             now,
             is_quiet: false,
+            is_repeated: false,
             writer: 0,
         }
     }
@@ -242,7 +245,7 @@ impl<'a> Keyspace<'a> {
         access: Access,
     ) -> Option<(&mut Shard, u32)> {
         let (store, hash, db, now) = self.prepare(key);
-        let (budget, is_quiet) = (&store.budget, self.is_quiet);
+        let (budget, is_quiet, is_repeated) = (&store.budget, self.is_quiet, self.is_repeated);
         let shard = self.shard(hash);
         let mut found = shard.find_to_read(hash, db, key, now, budget);
         if NEEDS_VALUE {
@@ -253,7 +256,7 @@ impl<'a> Keyspace<'a> {
             };
             found = found.and_then(|handle| shard.fetch(handle, why, now, budget));
         }
-        if !matches!(access, Access::Write | Access::Measure) {
+        if !matches!(access, Access::Write | Access::Measure) && !is_repeated {
             let what = if found.is_some() { Use::Hit } else { Use::Miss };
             if what == Use::Miss && access != Access::Inspect {
                 store.events.notify(Classes::MISS, "keymiss", db, key);
@@ -310,7 +313,7 @@ impl<'a> Keyspace<'a> {
     /// Returns the shard and the entry of a key that is read.
     #[inline(always)]
     fn look_up(&mut self, key: &[u8]) -> Option<(&mut Shard, u32)> {
-        let (is_quiet, hot_entry) = (self.is_quiet, self.hot_entry);
+        let (is_quiet, is_repeated, hot_entry) = (self.is_quiet, self.is_repeated, self.hot_entry);
         let (store, hash, db, now) = self.prepare(key);
         let shard = self.shard(hash);
         debug_assert!(hot_entry.is_none() || hot_entry == shard.live_entry(hash, db, key, now));
@@ -319,8 +322,11 @@ impl<'a> Keyspace<'a> {
             known => known,
         };
         let why = Fetch::Read { is_use: !is_quiet };
-        let Some(handle) = found.and_then(|handle| shard.fetch(handle, why, now, &store.budget))
-        else {
+        let found = found.and_then(|handle| shard.fetch(handle, why, now, &store.budget));
+        if is_repeated {
+            return found.map(|handle| (shard, handle));
+        }
+        let Some(handle) = found else {
             shard.stats.misses += 1;
             shard.record_access(Key { db, name: key, hash }, Use::Miss, None, now, &store.budget);
             store.events.notify(Classes::MISS, "keymiss", db, key);
@@ -338,6 +344,17 @@ impl<'a> Keyspace<'a> {
             shard.touch(handle, Touch::Read, now, &store.budget);
         }
         Some((shard, handle))
+    }
+
+    /// Has the locked shards note from now on when their keys change.
+    pub(crate) fn keep_ages(&mut self) {
+        self.guards.iter_mut().flatten().for_each(|shard| shard.keep_ages());
+    }
+
+    /// Returns a time since which a key with this hash has not changed, if one is known.
+    pub(crate) fn unchanged_since(&mut self, key: &[u8], hash: u64) -> Option<std::time::Instant> {
+        let (db, now) = (self.db, self.now);
+        self.shard(hash).unchanged_since((hash, db, key), now)
     }
 
     /// Returns whether a key exists. Does not count as an access.

@@ -12,6 +12,7 @@ mod lookup;
 mod moments;
 mod objects;
 mod readers;
+mod recent;
 mod room;
 mod sampling;
 mod sizes;

@@ -8,7 +8,7 @@ use crate::command::row::{Command, Context};
 use crate::glob::matches;
 use crate::resp::{Args, Error};
 use crate::spec::{Route, flag};
-use crate::state::transactions::ledger::{SlotAccess, Slots};
+use crate::state::transactions::ledger::{SlotAccess, Slots, Uses};
 use crate::state::{Publication, Trial};
 use crate::store::UndoLog;
 use crate::store::tentative::{Message, Tentative};
@@ -24,6 +24,8 @@ const HELD_BYTES_MAX: usize = 256 << 20;
 pub(super) enum Obstacle {
     OtherNodes,
     Locked(Slots),
+    /// A numbered branch, or a request that waits for one, has marked a key.
+    Marked,
 }
 
 /// A run of a script that can be undone.
@@ -46,7 +48,7 @@ impl Attempt {
         }
 
         let may_return = cx.session.execution.trial == Trial::Running && !fence.has_all();
-        if !may_return && !cx.server.node()?.ledger.is_in_use() && excludes_transactions(cx) {
+        if !may_return && !cx.server.node()?.ledger.is_in_use() && exclude_transactions(cx).is_ok() {
             return None;
         }
         let (log, used) = Default::default();
@@ -65,19 +67,22 @@ impl Attempt {
             if self.may_return {
                 return Err(Obstacle::OtherNodes);
             }
-            return excludes_transactions(cx).then_some(false).ok_or(Obstacle::Locked(Slots::All));
+            return exclude_transactions(cx).map(|()| false);
         }
         if row.keys.is_one() {
-            self.use_key(cx, fence, args.at(1))?;
+            self.use_key(cx, fence, row, args.at(1))?;
         } else {
             for at in row.keys.positions(args) {
-                self.use_key(cx, fence, args.at(at))?;
+                self.use_key(cx, fence, row, args.at(at))?;
             }
+        }
+        if row.route == Route::Channel {
+            check_marks(cx, &Uses::Keys([(Uses::CHANNELS, true)].into()))?;
         }
         Ok(true)
     }
 
-    fn use_key(&mut self, cx: &Context<'_, '_>, fence: &Fence, key: &[u8]) -> Result<(), Obstacle> {
+    fn use_key(&mut self, cx: &Context<'_, '_>, fence: &Fence, row: &Command, key: &[u8]) -> Result<(), Obstacle> {
         let hashed = cx.keyspace.store().zip(cx.keyspace.hash(key));
         let slot = hashed.map_or_else(|| slot_of(key), |(store, hash)| store.slot(hash, key));
         if !fence.slots().has(slot) {
@@ -89,6 +94,7 @@ impl Attempt {
             if node.ledger.is_locked(slot) {
                 return Err(Obstacle::Locked(Slots::These(std::mem::take(&mut self.used))));
             }
+            check_marks(cx, &Uses::Keys(hashed.iter().map(|it| (it.1, row.has_effects())).collect()))?;
         }
         Ok(())
     }
@@ -136,6 +142,10 @@ impl Attempt {
         self.log.undo(cx.keyspace);
         drop(self.tentative);
         cx.ready.clear();
+        if matches!(obstacle, Obstacle::Marked) {
+            (cx.session.execution.repeats_script, cx.session.execution.has_met_marks) = (true, true);
+            return UNDONE;
+        }
         let (Obstacle::Locked(slots), Some(node)) = (obstacle, cx.server.node()) else {
             cx.session.execution.trial = Trial::Returned;
             cx.session.execution.repeats_script = cx.session.is_local();
@@ -151,11 +161,22 @@ impl Attempt {
     }
 }
 
-/// Locks all shards, and returns whether no slot is locked. A transaction that comes later reads nothing before the
-/// script has ended.
-fn excludes_transactions(cx: &mut Context<'_, '_>) -> bool {
+/// Locks all shards, and fails if any slot is locked or any key is marked. A transaction that comes later reads nothing before
+/// the script has ended.
+fn exclude_transactions(cx: &mut Context<'_, '_>) -> Result<(), Obstacle> {
     cx.keyspace.include_all();
-    cx.server.node().is_none_or(|node| !node.ledger.is_any_locked())
+    if cx.server.node().is_some_and(|node| node.ledger.is_any_locked()) {
+        return Err(Obstacle::Locked(Slots::All));
+    }
+    check_marks(cx, &Uses::Slots(Slots::All))
+}
+
+fn check_marks(cx: &Context<'_, '_>, uses: &Uses) -> Result<(), Obstacle> {
+    let turn = cx.session.execution.turn;
+    match cx.server.node().is_some_and(|node| node.ledger.is_marked(uses, turn)) {
+        true => Err(Obstacle::Marked),
+        false => Ok(()),
+    }
 }
 
 /// Returns whether a command needs more than its keys and the channels of this node.

@@ -44,7 +44,7 @@ impl Coordinator {
         if call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
         }
-        if Self::may_queue(call, found, args) {
+        if self.may_queue(call, found, args) {
             return self.queue_request(call, (found, args), Role::Transaction);
         }
         let work = Work::Request(found, args.to_owned());

@@ -26,7 +26,7 @@ use std::task::{Context, Poll};
 impl Coordinator {
     /// Lets an EXEC share a batch, or makes it wait for that. Returns `None` if the EXEC has another way.
     pub(super) fn queue_exec(&self, call: &mut Call<'_>, queue: &mut Queue) -> Option<Outcome> {
-        let (has_queued, may_queue) = (Self::has_queued(call), Self::may_queue_all(call, queue));
+        let (has_queued, may_queue) = (Self::has_queued(call), self.may_queue_all(call, queue));
         // An EXEC that is under way goes on as it has begun.
         if call.wait.is_exec() || !has_queued && !may_queue {
             return None;

@@ -4,14 +4,19 @@ use crate::command::confinement::is_confined;
 use crate::command::{Action, Found, Route, flag, queued, script_named};
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::gather::Caller;
+use crate::coordinator::plan::needs_others;
+use crate::coordinator::router::Router;
+use crate::coordinator::router::scheduler::BYTES_MAX;
 use crate::coordinator::router::scheduler::member::{
-    Member, Mode, Recipient, Role, Work, may_share, named_slots,
+    Member, Mode, Recipient, Role, Way, Work, may_block, may_share, named_slots,
 };
 use crate::coordinator::router::scope::Scope;
+use crate::feature::Feature;
 use crate::resp::Args;
 use crate::script::Script;
 use crate::server::{Call, Client, Outcome, Queue, Wait};
-use crate::state::InFlight;
+use crate::state::{Caching, InFlight};
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// A larger request that needs no transaction waits for the links, which carry it without a copy.
@@ -31,17 +36,76 @@ impl Coordinator {
         if call.server.monitors.is_empty() { Outcome::Pending } else { Outcome::UnderWay }
     }
 
-    /// Returns whether a request outside of MULTI may share a batch. A node tracks the reads of a batch for only one client.
-    pub(super) fn may_queue(call: &Call<'_>, found: Found, args: Args<'_>) -> bool {
-        let may_block = || found.row.run.wait.is_some_and(|wait| !matches!(wait(args), Ok(None)));
-        call.session.caching.is_none() && may_share(found) && !may_block()
+    /// Returns the cheapest way for a batch with these requests, which take `bytes` bytes.
+    fn way_of<'a>(
+        &self,
+        call: &Call<'_>,
+        requests: impl Iterator<Item = (Found, Args<'a>)>,
+        bytes: usize,
+    ) -> Way {
+        if bytes > BYTES_MAX || !call.server.metadata.supports(Feature::NumberedBatches) {
+            return Way::Locked;
+        }
+        // A node cannot attribute the calls of a script to its client's own link.
+        let is_tracked = |caching: &Caching| caching.remembers() || caching.follower.prefixes.is_some();
+        let way = |(found, args): (Found, Args<'_>)| {
+            let row = found.row;
+            let is_on_one_node = || {
+                row.keys.first(args).is_some() && matches!(self.router.only_node(found, args), Ok(Some(_)))
+            };
+            let is_independent = match (row.run.runs, row.route) {
+                (Some(runs), _) => {
+                    script_named(call.server, runs, args).is_some_and(|it| is_confined(&it))
+                        && is_on_one_node()
+                        && !call.session.caching.as_deref().is_some_and(is_tracked)
+                }
+                _ if found.is_single_key => true,
+                _ if needs_others(found, args) => false,
+                (_, Route::Split(_) | Route::Channel) => true,
+                _ => is_on_one_node(),
+            };
+            match is_independent {
+                true if row.is_plain_read() && !row.has_effects() => Way::Checked,
+                true => Way::Numbered,
+                false => Way::Locked,
+            }
+        };
+        requests.map(way).max().unwrap_or(Way::Checked)
+    }
+
+    /// Returns whether a request outside of MULTI may share a batch. With locks, a node tracks the reads of a batch for only
+    /// one client.
+    pub(super) fn may_queue(&self, call: &Call<'_>, found: Found, args: Args<'_>) -> bool {
+        let way = || self.way_of(call, std::iter::once((found, args)), args.payload_len());
+        may_share(found) && !may_block(found, args) && (call.session.caching.is_none() || way() != Way::Locked)
     }
 
     /// Returns whether an EXEC may share a batch.
-    pub(super) fn may_queue_all(call: &Call<'_>, queue: &Queue) -> bool {
-        call.session.caching.is_none()
-            && call.session.watching.is_none()
+    pub(super) fn may_queue_all(&self, call: &Call<'_>, queue: &Queue) -> bool {
+        let way = || self.way_of(call, queued(queue), queue.bytes);
+        call.session.watching.is_none()
             && queued(queue).all(|(found, _)| may_share(found))
+            && (call.session.caching.is_none() || way() != Way::Locked)
+    }
+
+    /// Lets a request begin a batch, or wait for that, if its pipeline needs several nodes.
+    #[inline]
+    pub(super) fn begin_pipeline(
+        &self,
+        call: &mut Call<'_>,
+        found: Found,
+        args: Args<'_>,
+    ) -> Option<Outcome> {
+        let may_begin = Self::prefers_batch(call)
+            && args.payload_len() <= GUEST_BYTES_MAX
+            && self.may_queue(call, found, args);
+        if !may_begin {
+            return None;
+        } else if call.replies.borrow().waiting() > 0 {
+            *call.wait = Wait::Order;
+            return Some(Outcome::Wait);
+        }
+        Some(self.queue_request(call, (found, args), Role::Transaction))
     }
 
     /// Returns whether requests for one node would wait there for the locks of this worker's transactions.
@@ -89,11 +153,13 @@ impl Coordinator {
     ) -> Outcome {
         // Members keep their own database. Other changes of the session, such as AUTH, would affect their scripts.
         if found.row.route == Route::Local
-            && (found.row.has(flag::ANY_NODE) || found.action == Action::Multi)
+            && (found.row.has(flag::ANY_NODE) || matches!(found.action, Action::Multi | Action::Caching))
+            // Its reply must follow the invalidations that nodes have sent.
+            && (found.action != Action::Ping || call.session.caching.is_none())
         {
             return self.execute_by_links(call, found, args, 0);
         }
-        if !Self::may_queue(call, found, args) {
+        if !self.may_queue(call, found, args) {
             return Outcome::Wait;
         }
         let mut needs_batch =
@@ -125,7 +191,7 @@ impl Coordinator {
             }
         };
         let is_simple = self.router.returned.is_simple(&script.digest);
-        if is_simple == Some(false) || !Self::may_queue(call, found, args) {
+        if is_simple == Some(false) || !self.may_queue(call, found, args) {
             return None;
         }
         let outcome = self.queue_request(call, (found, args), role);
@@ -152,11 +218,26 @@ impl Coordinator {
     ) -> Outcome {
         call.session.routing.in_flight = InFlight::Queued;
         let has_script = work.requests().any(|(found, _)| found.row.run.runs.is_some());
+        let way = self.way_of(call, work.requests(), work.bytes());
+        let own = self.own_of(call, &work);
         // A batch bounds the size of its replies itself.
         let recipient = Recipient::Client(Caller::reserve(call, command, work.bytes(), true));
-        self.router
-            .scheduler
-            .push(Member::new(Self::origin(call), work, role, recipient), call.server);
+        let mut member = Member::new(Self::origin(call), work, (role, way), recipient);
+        (member.own, member.user) = (own, has_script.then(|| call.session.user.clone()));
+        self.router.shared().scheduler.push(member, call.server);
         if has_script { Self::after_script(call) } else { Outcome::Pending }
+    }
+
+    /// Returns the router with the client's own links, if a member has tracked reads, or only writes.
+    #[inline]
+    fn own_of(&self, call: &mut Call<'_>, work: &Work) -> Option<Rc<Router>> {
+        call.session.caching.as_ref()?;
+        if self.router.tracker().is_some() {
+            return Some(self.router.clone());
+        }
+        let may_read = |found: Found| found.row.has(flag::READONLY) || found.row.run.runs.is_some();
+        let only_writes = !work.requests().any(|(found, _)| may_read(found))
+            && work.requests().any(|(found, _)| found.row.has(flag::WRITE));
+        self.own_for(call, only_writes)
     }
 }

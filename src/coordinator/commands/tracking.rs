@@ -275,7 +275,7 @@ impl Coordinator {
     }
 
     /// Returns the client's own links, if the request is a tracked read or a write. Writes use them for NOLOOP.
-    fn own_for(&self, call: &mut Call<'_>, writes: bool) -> Option<Rc<Router>> {
+    pub(super) fn own_for(&self, call: &mut Call<'_>, writes: bool) -> Option<Rc<Router>> {
         let caching = call.session.caching.as_ref()?;
         let wanted = writes || caching.remembers() || caching.follower.prefixes.is_some();
         let client = call.session.client.id;

@@ -80,7 +80,7 @@ impl Coordinator {
 
     /// Returns the local node that can execute a client's whole transaction.
     pub(crate) fn node_of_queue(&self, call: &Call<'_>, queue: &Queue) -> Option<usize> {
-        let is_contender = self.contend(call, queued(queue)) && Self::may_queue_all(call, queue);
+        let is_contender = self.contend(call, queued(queue)) && self.may_queue_all(call, queue);
         self.router.node_of_queue(queue, dedicated_links(call.session)).filter(|_| !is_contender)
     }
 

@@ -110,12 +110,15 @@ fn refusal(reply: &[u8]) -> Option<Error> {
     Some(Error::from_parts(&[reply.strip_prefix(b"-")?.trim_ascii_end()]))
 }
 
+/// The recipient of a reply, and the place for the reply if that is kept.
+type Awaited = (Rc<Inbox>, Option<usize>);
+
 /// A connection of the link.
 pub(crate) struct Line {
     pub(crate) party: Party,
-    side: Side<(Rc<Inbox>, Option<usize>), ()>,
-    /// The transactions that wait for locks.
-    waiting: RefCell<HashMap<u64, Rc<Inbox>>>,
+    side: Side<Awaited, ()>,
+    /// The transactions that wait for locks, or for their turn after the commit.
+    waiting: RefCell<HashMap<u64, Awaited>>,
     is_closed: Cell<bool>,
 }
 
@@ -147,8 +150,8 @@ impl Line {
             _ = self.side.control.given_up(term) => {}
         }
         self.is_closed.set(true);
-        let unanswered = std::iter::from_fn(|| self.side.answered()).map(|(inbox, _)| inbox);
-        for inbox in unanswered.chain(self.waiting.take().into_values()) {
+        let unanswered = std::iter::from_fn(|| self.side.answered());
+        for (inbox, _) in unanswered.chain(self.waiting.take().into_values()) {
             inbox.fill(None, Err(ABORTED));
         }
         self.side.clear();
@@ -168,16 +171,19 @@ impl Line {
     }
 
     fn take(&self, reply: Bytes) -> Result<()> {
-        if let Some(id) = reply.strip_prefix(b">1\r\n").and_then(int) {
-            if let Some(inbox) = self.waiting.borrow_mut().remove(&id.unsigned_abs()) {
-                inbox.fill(None, Ok(reply));
+        if let Some(pushed) = reply.strip_prefix(b">1\r\n").or(reply.strip_prefix(b">2\r\n")) {
+            // The id may be followed by the reply to a commit.
+            let (id, rest) = pushed.split_at(first_line(pushed).map_or(0, |(_, end)| end));
+            let awaited = int(id).and_then(|id| self.waiting.borrow_mut().remove(&id.unsigned_abs()));
+            if let Some((inbox, place)) = awaited {
+                inbox.fill(place, refusal(rest).map_or_else(|| Ok(reply.slice_ref(rest)), Err));
             }
             return Ok(());
         }
         let Some((inbox, place)) = self.side.answered() else { bail!("a reply without a request") };
         if reply == "+WAIT\r\n" {
             inbox.has_waited.set(true);
-            self.waiting.borrow_mut().insert(inbox.id, inbox);
+            self.waiting.borrow_mut().insert(inbox.id, (inbox, place));
             return Ok(());
         }
         let is_unread = is_busy(&reply) && reply.windows(8).any(|word| word == b"SHUTDOWN");

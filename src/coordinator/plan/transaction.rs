@@ -39,16 +39,27 @@ pub(crate) enum Origin {
     Known(Bytes),
     /// Executed by this server.
     Local,
+    /// One element of a node's reply, unchanged.
+    Node(Source),
     /// Elements of the nodes' replies to EXEC. With `own`, this server also executes the command.
     Nodes { sources: Vec<Source>, join: Join, own: bool },
 }
 
 impl Origin {
+    pub(crate) fn sources(&self) -> &[Source] {
+        match self {
+            Origin::Known(_) | Origin::Local => &[],
+            Origin::Node(source) => std::slice::from_ref(source),
+            Origin::Nodes { sources, .. } => sources,
+        }
+    }
+
     /// Returns the reply to a command that this server takes no part in, given the nodes' replies to a commit.
     pub(crate) fn reply(self, proto: Proto, replies: &NodeReplies) -> Bytes {
         match self {
             Origin::Known(reply) => reply,
             Origin::Local => encode_error(&Error::CLUSTER_DOWN),
+            Origin::Node(source) => replies.element(&source).unwrap_or_else(|it| it.encode()),
             Origin::Nodes { mut sources, join, .. } => replies.merge(&mut sources, &join, proto),
         }
     }
@@ -274,10 +285,7 @@ impl Transaction {
     fn failure<'a>(&'a self, replies: &'a [NodeReply]) -> FailedExec<'a> {
         let mut failure = FailedExec::default();
         for (part, (reply, &node)) in replies.iter().zip(&self.nodes).enumerate() {
-            let of_part = |step: &Step| match &step.origin {
-                Origin::Nodes { sources, .. } => sources.iter().any(|source| source.part == part),
-                _ => false,
-            };
+            let of_part = |step: &Step| step.origin.sources().iter().any(|it| it.part == part);
             let commands = (1..).zip(&self.steps).filter(|(_, step)| of_part(step));
             let commands = commands.map(|(number, _)| number).collect();
             failure.add(&self.table.nodes()[node], commands, reply);
@@ -310,6 +318,7 @@ impl Transaction {
             let reply = match origin {
                 Origin::Known(reply) => Ok(reply.clone()),
                 Origin::Local => here.execute(number, found),
+                Origin::Node(source) => Ok(replies.element(source).unwrap_or_else(|it| it.encode())),
                 Origin::Nodes { sources, join, own } => {
                     let own = if *own { here.execute(number, found) } else { Ok(Bytes::new()) };
                     own.map(|own| {
@@ -366,8 +375,16 @@ impl NodeReplies {
 
     /// Returns whether the nodes have kept all that the reply to a command consists of.
     pub(crate) fn has(&self, origin: &Origin) -> bool {
-        let Origin::Nodes { sources, .. } = origin else { return true };
-        sources.iter().all(|source| self.element(source).is_ok_and(|reply| reply != UNKEPT))
+        let is_kept = |source: &Source| {
+            let (reply, ranges) = self.0.get(source.part)?;
+            Some(reply[ranges.get(source.element)?.clone()] != *UNKEPT)
+        };
+        origin.sources().iter().all(|source| is_kept(source) == Some(true))
+    }
+
+    /// Returns the last element of each reply.
+    pub(crate) fn last_elements(&self) -> impl Iterator<Item = Bytes> {
+        self.0.iter().map(|(reply, ranges)| reply.slice(ranges.last().cloned().unwrap_or_default()))
     }
 
     fn merge(&self, sources: &mut [Source], join: &Join, proto: Proto) -> Bytes {

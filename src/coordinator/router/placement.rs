@@ -29,6 +29,13 @@ impl Router {
         routes.sole.filter(|_| routes.next.is_none() && !self.waiting.has_any())
     }
 
+    /// Returns whether there are primaries, and all belong to this process.
+    pub(crate) fn are_all_local(&self) -> bool {
+        let routes = self.routes();
+        let mut nodes = 0..routes.table().nodes().len();
+        !nodes.is_empty() && nodes.all(|node| routes.local(node).is_some())
+    }
+
     #[inline]
     pub(crate) fn table_number(&self) -> NonZeroU16 {
         self.routes().number

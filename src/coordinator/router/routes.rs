@@ -43,6 +43,8 @@ struct Links {
     dedicated_pool: Rc<DedicatedPool>,
     /// Carries transactions across nodes.
     parts: Rc<ParticipantLink>,
+    /// Carries reads of several nodes, whose replies must not wait behind those that wait for a standby.
+    checked_reads: Rc<ParticipantLink>,
     /// What the table says.
     is_in_takeover: bool,
 }
@@ -137,7 +139,7 @@ impl Routes {
                         None => of(class),
                     });
                 let blocked = BlockedLink::new(control.clone());
-                let parts = ParticipantLink::new(control.clone());
+                let [parts, checked_reads] = [(); 2].map(|()| ParticipantLink::new(control.clone()));
                 Links {
                     local: control.local(),
                     fast,
@@ -147,6 +149,7 @@ impl Routes {
                     blocked,
                     dedicated_pool: Rc::default(),
                     parts,
+                    checked_reads,
                     is_in_takeover: false,
                 }
             };
@@ -260,10 +263,19 @@ impl Routes {
 
     /// Returns the link for transactions to a node, which may have left the table.
     pub(crate) fn participant_link(&self, id: NodeId) -> Result<Rc<ParticipantLink>, Stop> {
+        Ok(self.links_to(id)?.parts.clone())
+    }
+
+    /// Does the same for checked reads.
+    pub(crate) fn reading_link(&self, id: NodeId) -> Result<Rc<ParticipantLink>, Stop> {
+        Ok(self.links_to(id)?.checked_reads.clone())
+    }
+
+    fn links_to(&self, id: NodeId) -> Result<&Links, Stop> {
         let node = (0..self.links.len()).find(|&node| self.table.node(node).id == Some(id));
         match node.ok_or(Stop::Wait)? {
             node if self.awaits_takeover(node) => Err(Stop::Wait),
-            node if self.is_up(node) => Ok(self.links[node].parts.clone()),
+            node if self.is_up(node) => Ok(&self.links[node]),
             _ => Err(Stop::Fail(Error::CLUSTER_DOWN)),
         }
     }

@@ -11,13 +11,17 @@
 //! 4. A request that cannot share a batch is a batch of one.
 //!
 //! The locks at the nodes make batches correct. This queue only spares them conflicts within a worker.
+//!
+//! Most members need no exclusive locks ([`Way`]). Those of all connections that are ready form one batch of reads and one
+//! with a number, whatever their slots. All waiting members of a connection take the way of the one that needs most.
 
 pub(crate) mod member;
 
 use crate::cluster::NodeId;
 use crate::server::{Server, sleep};
 use crate::slot::SLOTS;
-use member::{MEMBERS_MAX, Member, Role};
+use member::{MEMBERS_MAX, Member, Role, Way};
+use rustc_hash::FxHashMap;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -25,13 +29,14 @@ use tokio::sync::Notify;
 
 /// The most commands of a batch, and the most bytes of those. The first member may exceed that alone.
 const COMMANDS_MAX: usize = 8192;
-const BYTES_MAX: usize = 4 << 20;
+pub(crate) const BYTES_MAX: usize = 4 << 20;
 /// Interval at which a client that does not read its replies is checked.
 const UNREAD_CHECK: Duration = Duration::from_millis(2);
 
 /// The members of one transaction.
 #[derive(Default)]
 pub(crate) struct Batch {
+    pub(crate) way: Way,
     pub(crate) members: Vec<Member>,
     /// The slots for which other requests wait in the queue.
     pub(crate) claimed: Vec<u16>,
@@ -43,6 +48,10 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
+    fn new(way: Way) -> Self {
+        Batch { way, ..Batch::default() }
+    }
+
     fn has_room_for(&self, member: &Member) -> bool {
         self.members.is_empty()
             || !self.is_full
@@ -68,11 +77,15 @@ struct Connection {
     /// Those that are no guests, and those that are in a batch.
     hosts: usize,
     running: usize,
+    /// During [`State::take_unlocked`]: the way of its waiting members, unless they must go on waiting.
+    way: Option<Way>,
+    /// Then also the position of its batch, once that has one of them.
+    batch: Option<usize>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Slot {
-    /// The number of unanswered members of the role `Transaction` with this slot.
+    /// The number of unanswered members with this slot that want locks.
     wanted: u32,
     is_claimed: bool,
     /// The last pass over the queue that met this slot, and the first member with it then. `None` if that has to wait.
@@ -83,7 +96,7 @@ struct Slot {
 #[derive(Default)]
 struct State {
     waiting: VecDeque<Member>,
-    connections: HashMap<u64, Connection>,
+    connections: FxHashMap<u64, Connection>,
     /// Empty until the first member arrives.
     slots: Vec<Slot>,
     passes: u64,
@@ -112,6 +125,47 @@ impl Sets {
 }
 
 impl State {
+    /// Takes the members that may start now, and need no exclusive locks.
+    fn take_unlocked(&mut self) -> Vec<Batch> {
+        self.connections.values_mut().for_each(|it| it.way = (it.running == 0).then_some(Way::Checked));
+        let mut is_any_ready = false;
+        for member in &self.waiting {
+            if let Some(Connection { way: way @ Some(_), .. }) = self.connections.get_mut(&member.client.id) {
+                *way = (*way).max(Some(member.way)).filter(|_| !member.has_unread_replies());
+                is_any_ready = true;
+            }
+        }
+        // For each of the two ways, the position of its last batch.
+        let (mut batches, mut open) = (Vec::<Batch>::new(), [None::<usize>; 2]);
+        for _ in 0..if is_any_ready { self.waiting.len() } else { 0 } {
+            let Some(mut member) = self.waiting.pop_front() else { break };
+            let connection = self.connections.entry(member.client.id).or_default();
+            let Some(way @ (Way::Checked | Way::Numbered)) = connection.way else {
+                if connection.way.is_some() && member.way != Way::Locked {
+                    member.take_locks();
+                }
+                self.waiting.push_back(member);
+                continue;
+            };
+            let fitting = connection.batch.filter(|_| connection.running > 0).or(open[way as usize]);
+            let at = match fitting.filter(|&at| batches[at].has_room_for(&member)) {
+                Some(at) => at,
+                None if connection.running > 0 => {
+                    connection.way = None;
+                    self.waiting.push_back(member);
+                    continue;
+                }
+                None => {
+                    batches.push(Batch::new(way));
+                    *open[way as usize].insert(batches.len() - 1)
+                }
+            };
+            (connection.running, connection.batch) = (connection.running + 1, Some(at));
+            batches[at].add(member);
+        }
+        batches
+    }
+
     /// Returns for each waiting member the position of the first one of its batch, or `None` if it has to wait.
     fn group(&mut self) -> Vec<Option<usize>> {
         self.passes += 1;
@@ -199,7 +253,7 @@ impl Scheduler {
         } else {
             self.changed.notify_one();
         }
-        for &slot in member.slots.iter().filter(|_| member.role == Role::Transaction) {
+        for &slot in member.slots.iter().filter(|_| member.wants_locks) {
             state.slots[usize::from(slot)].wanted += 1;
         }
         state.waiting.push_back(member);
@@ -220,17 +274,18 @@ impl Scheduler {
         std::mem::take(&mut self.state.borrow_mut().has_grown)
     }
 
-    /// Takes the members that may start now, in the order of their batches' first members.
+    /// Takes the members that may start now. The batches that lock come first, in the order of their first members.
     pub(crate) fn take_batches(&self) -> Vec<Batch> {
         let state = &mut *self.state.borrow_mut();
+        let unlocked = state.take_unlocked();
         let (groups, mut batches, mut places) = (state.group(), Vec::new(), HashMap::new());
         if groups.iter().all(Option::is_none) {
-            return batches;
+            return unlocked;
         }
         for (member, group) in std::mem::take(&mut state.waiting).into_iter().zip(groups) {
             let batch = group.map(|group| {
                 *places.entry(group).or_insert_with(|| {
-                    batches.push(Batch::default());
+                    batches.push(Batch::new(Way::Locked));
                     batches.len() - 1
                 })
             });
@@ -246,6 +301,7 @@ impl Scheduler {
             }
         }
         batches.iter().for_each(|batch| state.set_claims(&batch.claimed, true));
+        batches.extend(unlocked);
         batches
     }
 
@@ -293,7 +349,7 @@ impl Scheduler {
     /// Records that a member of a batch is answered. `is_overdue`: it has waited for a table in vain.
     pub(crate) fn finish(&self, member: &Member, is_overdue: bool) {
         let (state, client) = (&mut *self.state.borrow_mut(), member.client.id);
-        for &slot in member.slots.iter().filter(|_| member.role == Role::Transaction) {
+        for &slot in member.slots.iter().filter(|_| member.wants_locks) {
             state.slots[usize::from(slot)].wanted -= 1;
         }
         let connection = state.connection(member);

@@ -5,10 +5,11 @@
 //! earlier request on such a link may be waiting for one of these locks, and both would wait for good.
 
 mod copies;
+mod numbered;
 mod tracking;
 
 pub(super) use copies::SCRATCH;
-pub(super) use tracking::identify_link;
+pub(super) use tracking::{identify_link, tracking_id};
 
 use crate::cluster::{NodeId, now_ms, slot_of};
 use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
@@ -19,6 +20,7 @@ use crate::coordinator::plan::{Part, Stop};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::scope::concerns_all;
 use crate::resp::{Args, Error, Proto};
+use crate::server::{Server, timeout};
 use crate::slot::Rules;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Replying, Verb};
 use crate::state::transactions::ledger::{ABORTED, CONFLICT, SPLIT, Slots};
@@ -37,6 +39,14 @@ use std::time::Instant;
 const CONFLICTS_MAX: u32 = 8;
 /// Replies up to this size, in bytes, are accepted whatever `maxmemory-clients` is.
 const REPLY_MAX_MIN: u64 = 1 << 20;
+
+/// Returns the most bytes of a node's replies to one member.
+pub(super) fn reply_bytes_max(server: &Server) -> u64 {
+    match server.config.clients_limit() {
+        0 => REPEATED_BYTES_MAX as u64,
+        limit => limit.clamp(REPLY_MAX_MIN, REPEATED_BYTES_MAX as u64),
+    }
+}
 
 /// Why an attempt ends.
 #[derive(Debug)]
@@ -126,6 +136,20 @@ struct Participant {
     queued: usize,
 }
 
+impl Participant {
+    /// Connects to a node, unless the worker has a connection.
+    async fn new(router: &Router, (node, epoch): (NodeId, u64)) -> Result<Self, Halt> {
+        let (link, table) = (router.routes().participant_link(node)?, router.routes().shared_table());
+        let mut nodes = (0..table.nodes().len()).map(|at| table.node(at));
+        let member = nodes.find(|it| it.id == Some(node)).ok_or(Halt::Again)?.number;
+        let line = link.line(epoch).await?;
+        if line.party.node != node {
+            return Err(Halt::Again);
+        }
+        Ok(Participant { line, member, slots: Slots::NONE, queued: 0 })
+    }
+}
+
 /// Whether a node whose memory is full refuses a transaction that may need more memory there.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Room {
@@ -210,6 +234,8 @@ pub(crate) struct Attempt {
     waited_at: Option<NodeId>,
     /// The participants that have not confirmed its commit.
     unconfirmed: Vec<usize>,
+    /// The highest proposal, if its branches are ordered by numbers.
+    number: Option<u64>,
 }
 
 impl Attempt {
@@ -236,11 +262,16 @@ impl Attempt {
             round_trips: 0,
             waited_at: None,
             unconfirmed: Vec::new(),
+            number: None,
         }
     }
 
     /// After a conflict, waits for the locks of these slots, and of those that the earlier attempts have needed.
     pub(crate) async fn begin(&mut self, slots: &Slots) -> Result<(), Halt> {
+        self.await_locks(slots, Locking::Await).await
+    }
+
+    async fn await_locks(&mut self, slots: &Slots, how: Locking) -> Result<(), Halt> {
         self.findings.slots.add(slots);
         if colocation::hold().is_some() {
             return Err(Halt::Again);
@@ -255,7 +286,7 @@ impl Attempt {
             nodes.values_mut().for_each(|slots| *slots = Slots::All);
         }
         for (node, slots) in nodes {
-            self.join((node, epoch), slots, Locking::Await).await?;
+            self.join((node, epoch), slots, how).await?;
             self.inbox.replies().await?;
             self.is_asking = false;
             self.waited_at = self.waited_at.or(self.inbox.take_wait().then_some(node));
@@ -310,7 +341,8 @@ impl Attempt {
 
     /// Returns whether all nodes of a member have confirmed the commit.
     pub(crate) fn is_confirmed(&self, member: usize) -> bool {
-        !self.shares[member].participants.iter().any(|it| self.unconfirmed.contains(it))
+        let participants = self.shares.get(member).map_or(&[][..], |it| &it.participants);
+        !participants.iter().any(|it| self.unconfirmed.contains(it))
     }
 
     /// Returns how often it has waited for replies.
@@ -379,6 +411,10 @@ impl Attempt {
     pub(crate) fn note_fetched(&mut self, bytes: u64) -> Result<(), Error> {
         let server = self.router.server();
         self.allowance.set((&server.clients.in_transactions, &server.config), self.kept, bytes)
+    }
+
+    fn parties(&self) -> Vec<u8> {
+        self.participants.iter().flat_map(|one| one.line.party.encode()).collect()
     }
 
     fn tell_all(&self, verb: Verb<'_>, keeps: bool) {
@@ -451,15 +487,8 @@ impl Attempt {
     ) -> Result<usize, Halt> {
         let known = self.participants.iter().position(|one| one.line.party.node == node);
         if known.is_none() {
-            let link = self.router.routes().participant_link(node)?;
-            let table = self.router.routes().shared_table();
-            let mut nodes = (0..table.nodes().len()).map(|at| table.node(at));
-            let member = nodes.find(|it| it.id == Some(node)).ok_or(Halt::Again)?.number;
-            let line = link.line(epoch).await?;
-            if line.party.node != node {
-                return Err(Halt::Again);
-            }
-            self.participants.push(Participant { line, member, slots: Slots::NONE, queued: 0 });
+            let participant = Participant::new(&self.router, (node, epoch)).await?;
+            self.participants.push(participant);
         }
         let index = known.unwrap_or(self.participants.len() - 1);
         if !self.share().participants.contains(&index) {
@@ -623,8 +652,7 @@ impl Attempt {
         }
         if self.writes && self.phase == Phase::Open {
             self.phase = Phase::Prepared;
-            let parties = self.participants.iter().flat_map(|one| one.line.party.encode());
-            let parties: Vec<u8> = parties.collect();
+            let parties = self.parties();
             let (epoch, needs_room) =
                 (self.router.routes().table().epoch(), self.room != Room::Unneeded);
             self.tell_all(Verb::Prepare { epoch, parties: &parties, needs_room }, false);
@@ -638,16 +666,14 @@ impl Attempt {
     pub(crate) async fn commit(&mut self) -> Result<NodeReplies, Halt> {
         self.prepare().await?;
         self.share_time().await?;
-        let bytes_max = match self.router.server().config.clients_limit() {
-            0 => REPEATED_BYTES_MAX as u64,
-            limit => limit.clamp(REPLY_MAX_MIN, REPEATED_BYTES_MAX as u64),
-        };
+        let bytes_max = reply_bytes_max(self.router.server());
         debug_assert!(self.phase != Phase::Committing, "an attempt is committed twice");
         debug_assert!(
             self.time.is_none() || self.timed == self.participants.len(),
             "a participant lacks the time"
         );
-        self.tell_all(Verb::Commit { bytes_max }, true);
+        let decide = |number| Verb::Decide { number, bytes_max };
+        self.tell_all(self.number.map_or(Verb::Commit { bytes_max }, decide), true);
         self.phase = Phase::Committing;
         let replies = self.inbox.replies().await;
         if replies.is_ok() {
@@ -676,11 +702,12 @@ impl Attempt {
 
     /// Waits until the parties, or their standbys, have decided a commit that not all have confirmed.
     async fn learn_outcome(&self) -> Result<Vec<Bytes>, Halt> {
-        let (asks, is_first_member) = (self.router.server().hides_failovers(), self.member() == 0);
+        let (asks, is_first_member) = (self.router.server().hides_failovers(), self.shares.len() == 1);
         if !asks && is_first_member {
             return Err(Halt::InDoubt);
         } else if !asks {
-            self.inbox.drained().await;
+            // A numbered branch may wait behind one that is in doubt.
+            drop(timeout(self.router.wait_max(), self.inbox.drained()).await);
         }
         let (since, mut replies) = (Timestamp::now(), Vec::new());
         for (place, one) in self.participants.iter().enumerate() {

@@ -2,7 +2,8 @@
 //!
 //! The requests are the *members* of the batch, and may come from several clients (`coordinator/router/scheduler.rs`).
 //! The nodes see one transaction with the commands of all members in order, so the rules of `cluster/commit.rs` hold
-//! unchanged. No member may feel the others:
+//! unchanged. The batches of reads (`batch/reading.rs`) and those with numbers (`batch/numbered.rs`) take no exclusive
+//! locks. No member may feel the others:
 //!
 //! | event | what follows |
 //! | --- | --- |
@@ -13,6 +14,10 @@
 //! | a member runs for `busy-reply-threshold` | The batch ends before it, or behind it if it is the first. Its script starts again. |
 //! | a node does not confirm the commit | Only the members that used this node are in doubt. |
 
+mod numbered;
+mod packing;
+mod reading;
+
 use super::attempt::{Attempt, Halt, Mode, When};
 use super::txn::Txn;
 use super::{command, queue, script};
@@ -22,7 +27,9 @@ use crate::config::Setting;
 use crate::coordinator::plan::transaction::{Committed, NodeReplies, Origin, Step, Transaction};
 use crate::coordinator::router::Router;
 use crate::coordinator::router::scheduler::Batch;
-use crate::coordinator::router::scheduler::member::{Condition, Member, Recipient, Role, Work};
+use crate::coordinator::router::scheduler::member::{
+    Condition, MEMBERS_MAX, Member, Recipient, Role, Way, Work,
+};
 use crate::coordinator::router::scope::concerns_all;
 use crate::resp::{Args, Error};
 use crate::server::failure::Failure;
@@ -40,6 +47,8 @@ const KEPT_BYTES_MAX: usize = 8 << 20;
 /// A batch that has waited for its locks takes on the requests that have arrived meanwhile, unless it has had more
 /// conflicts than this. Their slots could cause yet another one.
 const CONFLICTS_MAX: u32 = 2;
+/// The members of a batch without exclusive locks take those if it has waited so long, before its commit.
+const PATIENCE: Duration = Duration::from_millis(250);
 /// How often connections may read more of their pipelines before a batch starts.
 const READS_MAX: usize = 8;
 
@@ -67,13 +76,26 @@ async fn let_pipelines_arrive(router: &Router) {
 }
 
 fn start(router: &Rc<Router>, batch: Batch) {
-    spawn_local(Run { router: router.clone(), batch }.complete());
+    let run = Run { router: router.clone(), batch };
+    match run.batch.way {
+        Way::Checked => spawn_local(run.read()),
+        Way::Numbered | Way::Locked => spawn_local(run.complete()),
+    };
 }
 
 /// Where the reply to a member comes from.
 enum Answer {
     Request(Step),
     Exec(Vec<Step>),
+}
+
+impl Answer {
+    fn steps(&self) -> &[Step] {
+        match self {
+            Answer::Request(step) => std::slice::from_ref(step),
+            Answer::Exec(steps) => steps,
+        }
+    }
 }
 
 struct Run {
@@ -94,14 +116,21 @@ impl Run {
     /// Makes attempts until each member has its reply, or is back in the queue.
     async fn complete(mut self) {
         let (router, first) = (self.router.clone(), &self.batch.members[0]);
-        let links =
-            if let Recipient::Task(single) = &first.recipient { &single.router } else { &router };
-        let mut txn = Txn::new(links, router.scheduler.contested.get());
+        let is_numbered = self.batch.way == Way::Numbered;
+        let mut txn = match is_numbered {
+            true => Txn::new(&router, None),
+            false => Txn::new(first.own.as_ref().unwrap_or(&router), router.scheduler.contested.get()),
+        };
         if first.is_overdue {
             txn.wait_no_longer();
         }
-        let run =
-            async |attempt: &mut Attempt| self.attempt(attempt).await.map_err(|it| self.shrink(it));
+        let run = async |attempt: &mut Attempt| {
+            let result = match is_numbered {
+                true => self.attempt_numbered(attempt).await,
+                false => Box::pin(self.attempt(attempt)).await,
+            };
+            result.map_err(|halt| self.shrink(halt))
+        };
         if let Err(failure) = txn.complete(run).await {
             for member in std::mem::take(&mut self.batch.members) {
                 self.fail(member, failure.clone());
@@ -133,6 +162,12 @@ impl Run {
             halt => return halt,
         }
         Halt::Shrunk { has_failed }
+    }
+
+    /// Returns the members to the queue, from where they take locks.
+    fn take_locks(&mut self) {
+        self.batch.members.iter_mut().for_each(Member::take_locks);
+        self.router.scheduler.put_back(&mut self.batch, 0, MEMBERS_MAX);
     }
 
     fn fail(&self, member: Member, failure: Failure) {
@@ -247,36 +282,37 @@ impl Run {
     }
 
     fn answer(&mut self, attempt: &Attempt, answers: Vec<Answer>, mut replies: NodeReplies) {
-        let (now, table) = (Timestamp::now(), self.router.routes().shared_table());
+        let now = Timestamp::now();
         self.router.server().transactions.note_batch(answers.len());
         let members = std::mem::take(&mut self.batch.members);
         for (position, (member, answer)) in members.into_iter().zip(answers).enumerate() {
-            let steps = match &answer {
-                Answer::Request(step) => std::slice::from_ref(step),
-                Answer::Exec(steps) => steps,
-            };
-            if !attempt.is_confirmed(position) || !steps.iter().all(|it| replies.has(&it.origin)) {
-                self.fail(member, Txn::in_doubt());
-                continue;
+            let has_replies = answer.steps().iter().all(|it| replies.has(&it.origin));
+            match attempt.is_confirmed(position) && has_replies {
+                true => self.answer_member(member, answer, &mut replies, now),
+                false => self.fail(member, Txn::in_doubt()),
             }
+        }
+    }
+
+    fn answer_member(&self, member: Member, answer: Answer, replies: &mut NodeReplies, now: Timestamp) {
             self.router.scheduler.finish(&member, false);
             match (member.recipient, answer) {
                 (Recipient::Client(caller), Answer::Request(step)) => {
-                    caller.answer(&step.origin.reply(step.proto, &replies), now);
+                    caller.answer(&step.origin.reply(step.proto, replies), now);
                 }
                 (Recipient::Client(caller), Answer::Exec(steps)) => {
-                    caller.answer_exec(Transaction::committed(steps, table.clone()), &replies, now);
+                    let table = self.router.routes().shared_table();
+                    caller.answer_exec(Transaction::committed(steps, table), replies, now);
                 }
                 (Recipient::Task(single), answer) => {
                     let steps = match answer {
                         Answer::Request(step) => vec![step],
                         Answer::Exec(steps) => steps,
                     };
-                    let committed = Committed { steps, replies: std::mem::take(&mut replies) };
+                    let committed = Committed { steps, replies: std::mem::take(replies) };
                     drop(single.result.send(Ok(Some(committed))));
                 }
             }
-        }
     }
 }
 
@@ -315,7 +351,8 @@ async fn submit_all(attempt: &mut Attempt, members: &[Member]) -> Result<Vec<Ans
         if is_enough && !answers.is_empty() {
             break;
         }
-        let needs_transaction = matches!(member.role, Role::Transaction | Role::Single);
+        // A pipeline or an MGET takes locks only for a moment, and must not get a colocation rule for that.
+        let needs_transaction = member.wants_locks || member.role == Role::Single;
         attempt.begin_member(answers.len() as u16, member.mode.is_quiet, needs_transaction);
         if member.role == Role::Single {
             attempt.note_all_nodes();

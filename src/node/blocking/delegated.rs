@@ -75,6 +75,7 @@ impl Node {
             is_internal: true,
             recipient: Recipient::Coordinator(id),
             stand_in: OnceCell::new(),
+            turn: Default::default(),
             ends_at: None,
             first_ns: 0,
         };

@@ -206,18 +206,18 @@ pub(super) fn apply(
 }
 
 /// The reply to a commit, which is kept in case its coordinator does not get it.
-struct Outcome {
+pub(super) struct Outcome {
     bytes: BytesMut,
 }
 
 impl Outcome {
     /// Begins with the head of the array.
-    fn new(head: &Output) -> Self {
+    pub(super) fn new(head: &Output) -> Self {
         Outcome { bytes: BytesMut::from(&*head.end(head.len())) }
     }
 
     /// Adds the reply to a command: the last `len` bytes of the output, if there was room for it.
-    fn add(&mut self, out: &Output, len: Option<usize>) {
+    pub(super) fn add(&mut self, out: &Output, len: Option<usize>) {
         let fits =
             |&len: &usize| len <= SHORT_BYTES_MAX || self.bytes.len() + len <= REPLY_BYTES_MAX;
         match len.filter(fits) {
@@ -226,7 +226,7 @@ impl Outcome {
         }
     }
 
-    fn keep(self, node: &NodeHandle, id: u64) {
+    pub(super) fn keep(self, node: &NodeHandle, id: u64) {
         node.server.waiters.delegated.note(&node.replication, id, self.bytes.freeze());
     }
 }

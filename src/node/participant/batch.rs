@@ -6,7 +6,7 @@ use crate::command::{Found, Group, adds_elements, flag};
 use crate::resp::{Args, Error};
 use crate::server::Server;
 use crate::state::transactions::ledger::{SPLIT, Work};
-use crate::store::{Access, Store};
+use crate::store::{Access, Keyspace, Store};
 use std::collections::HashMap;
 
 /// The replies to the members after the first may take so many bytes at each node.
@@ -14,7 +14,7 @@ const REPLY_BYTES_MAX: usize = 16 << 20;
 /// The reply of a command that pops from a collection, or takes constant time with it, counts as this many bytes at most.
 const ELEMENT_BYTES: usize = 4 << 10;
 
-fn split_before(member: u16) -> Error {
+pub(super) fn split_before(member: u16) -> Error {
     Error::from(format!("{SPLIT}{member}"))
 }
 
@@ -25,22 +25,30 @@ pub(super) fn count_reply(
     (member, db): (u16, u8),
     (found, args): (Found, Args<'_>),
 ) -> Result<(), Error> {
-    let row = found.row;
-    if row.is_reply_short(args) {
+    if found.row.is_reply_short(args) {
         return Ok(());
     }
-    let keys = || row.keys.positions(args).map(|at| args.at(at));
+    // No key expires at the time 0. The time of the transaction may not be chosen yet.
+    let keys = found.row.keys.positions(args).map(|at| args.at(at));
+    let mut keyspace = store.request_keys(db, 0, keys).map_err(|_| split_before(member))?;
+    work.reply_bytes += reply_bytes(&mut keyspace, (db, (found, args)));
+    if work.reply_bytes > REPLY_BYTES_MAX { Err(split_before(member)) } else { Ok(()) }
+}
+
+/// Returns the size of the values that a command may return, whose shards are locked.
+pub(super) fn reply_bytes(
+    keyspace: &mut Keyspace<'_>,
+    (db, (found, args)): (u8, (Found, Args<'_>)),
+) -> usize {
+    let row = found.row;
+    if row.is_reply_short(args) {
+        return 0;
+    }
     let is_element = row.flags & (flag::FAST | flag::BLOCKING) != 0 && row.group != Group::String;
     let most = if is_element { ELEMENT_BYTES } else { usize::MAX };
-    // No key expires at the time 0. The time of the transaction may not be chosen yet.
-    let Ok(mut keyspace) = store.request_keys(db, 0, keys()) else {
-        return Err(split_before(member));
-    };
-    for key in keys() {
-        let bytes = keyspace.outline(key, Access::Measure).map_or(0, |it| it.charged);
-        work.reply_bytes += bytes.min(most);
-    }
-    if work.reply_bytes > REPLY_BYTES_MAX { Err(split_before(member)) } else { Ok(()) }
+    keyspace.db = db;
+    let bytes = |at| keyspace.outline(args.at(at), Access::Measure).map_or(0, |it| it.charged);
+    row.keys.positions(args).map(bytes).map(|bytes| bytes.min(most)).sum()
 }
 
 /// Refuses a batch in which one member may remove an element that an earlier member owes to a blocked client. If the

@@ -1,7 +1,7 @@
 //! Decodes the buffered requests of a connection in batches, and executes them.
 
 use super::batch::{BatchEnd, Progress, Request};
-use super::parking::Turn;
+use super::parking::Fate;
 use super::pause::TURN_REQUESTS;
 use super::{Connection, Worker};
 use crate::command::{Found, flag, lookup, renames};
@@ -125,6 +125,10 @@ impl<S: Service> Connection<S> {
             let is_read =
                 |request: &Request| request.found.is_some_and(|it| it.row.is_plain_read());
             self.session.routing.only_reads = batch.iter().all(is_read);
+            let args = |it: &Request| self.decoder.args(&self.input[it.at..], &it.decoded);
+            let requests = batch.iter().map(|request| Some((request.found?, args(request))));
+            self.session.routing.is_spread =
+                batch.len() > 1 && worker.service.is_spread(requests, &self.wait);
         }
         let was_protected =
             !Self::FORWARDS && worker.server.node().is_some_and(|it| it.replication.is_protected());
@@ -269,10 +273,10 @@ impl<S: Service> Connection<S> {
         if Self::FORWARDS || self.parking.is_none() {
             return Admission::Execute;
         }
-        match self.take_turn(request) {
-            Turn::Executes => Admission::Execute,
-            Turn::IsParked => self.skip_parked(worker, (batch, request), progress),
-            Turn::Waits => {
+        match self.fate_of(request) {
+            Fate::Executes => Admission::Execute,
+            Fate::IsParked => self.skip_parked(worker, (batch, request), progress),
+            Fate::Waits => {
                 self.wait.await_turn();
                 Admission::Stop
             }
@@ -297,9 +301,9 @@ impl<S: Service> Connection<S> {
         (batch, request): (&[Request], &Request),
         progress: &mut Progress,
     ) -> Admission {
-        if !matches!(self.wait, Wait::Disk(_)) {
+        if !matches!(self.wait, Wait::Disk(_) | Wait::Branches(_)) {
             Self::count_wait(&worker.server);
-        } else if !Self::FORWARDS && !progress.is_resumed && self.park_for_disk(request) {
+        } else if !Self::FORWARDS && !progress.is_resumed && self.park_waiting(request) {
             return self.skip_parked(worker, (batch, request), progress);
         }
         self.wait.await_turn();
@@ -404,7 +408,7 @@ impl<S: Service> Connection<S> {
             if Self::FORWARDS && std::mem::take(&mut replies.is_handed_back) {
                 self.session.exposure = Exposure::default();
             }
-            if replies.waiting() > 0 {
+            if replies.waiting() > 0 || matches!(self.wait, Wait::Confirmation) {
                 return false;
             }
             replies.watches_input = false;

@@ -8,6 +8,7 @@
 
 use super::Connection;
 use super::batch::Request;
+use crate::server::Wait;
 use crate::server::dispatch::Service;
 use crate::server::local::LocalNode;
 use crate::state::Exposure;
@@ -47,8 +48,7 @@ impl Holds {
         let mut is_lost = false;
         self.all.retain(|hold| {
             let verdict = hold.outflow.verdict(hold.round);
-            is_lost |= verdict == Some(Verdict::Lost)
-                || verdict == Some(Verdict::Revoked) && hold.needs_standby;
+            is_lost |= verdict.is_some_and(|it| !it.allows_reply(hold.needs_standby));
             verdict.is_none()
         });
         if is_lost { Err(unconfirmed()) } else { Ok(()) }
@@ -116,6 +116,9 @@ impl<S: Service> Connection<S> {
     /// At a coordinator, asks for the rounds at once: the replies may be behind those that other nodes still owe.
     #[inline(always)]
     pub(super) fn hold_early(&mut self, waker: &Waker) -> io::Result<()> {
+        if matches!(self.wait, Wait::Confirmation) {
+            return self.await_confirmation(waker).inspect_err(|_| self.kill_client());
+        }
         let exposure = self.session.exposure;
         let is_behind =
             || self.replies.borrow().waiting() > 0 && !exposure.has(Exposure::UNDER_WAY);
@@ -124,6 +127,20 @@ impl<S: Service> Connection<S> {
         } else {
             Ok(())
         }
+    }
+
+    /// Has the next request tried again when no hold is left. A client with CLIENT REPLY OFF has holds without output.
+    #[cold]
+    fn await_confirmation(&mut self, waker: &Waker) -> io::Result<()> {
+        if self.session.exposure.bits != 0 {
+            self.add_holds(waker)?;
+        }
+        self.holds.iter_mut().try_for_each(|holds| holds.release())?;
+        if self.holds.as_ref().is_none_or(|holds| holds.all.is_empty()) {
+            (self.wait, self.session.routing.has_holds) = (Wait::Turn, false);
+            waker.wake_by_ref();
+        }
+        Ok(())
     }
 
     /// Returns how many of the `ready` bytes, at their end, must not be written yet. The connection is woken for them.
@@ -165,6 +182,7 @@ impl<S: Service> Connection<S> {
         }
         holds.covered = ready;
         holds.release()?;
+        self.session.routing.has_holds = !holds.all.is_empty();
         client.connection_state.note_holding(!holds.all.is_empty());
         Ok(holds.all.first().map_or(0, |hold| ready - hold.start))
     }
@@ -216,6 +234,7 @@ impl<S: Service> Connection<S> {
         if outflow.verdict(round) == Some(Verdict::Acknowledged) {
             return;
         }
+        self.session.routing.has_holds = true;
         let holds = self.holds.get_or_insert_default();
         match holds.all.iter_mut().find(|it| it.round == round && Arc::ptr_eq(&it.outflow, outflow))
         {

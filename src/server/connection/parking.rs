@@ -1,20 +1,23 @@
-//! Lets the requests of a coordinator's link pass one that waits for a cold value.
+//! Lets the requests of a coordinator's link pass one that waits for a cold value, or for numbered branches.
 //!
-//! A link carries the requests of many clients, and its replies keep their order. So the node *parks* a request that needs
-//! the disk: it sends [`PARKED`] in place of the reply, and goes on. When the value is there, it executes the request, and
+//! A link carries the requests of many clients, and its replies keep their order. So the node *parks* a request that has to
+//! wait: it sends [`PARKED`] in place of the reply, and goes on. When the wait is over, it executes the request, and
 //! sends the reply behind [`RESUMED`] (`coordinator/link/queue.rs`).
 //!
 //! Requests keep their order within each hash slot, and so do the writes of each client: such a request is parked behind the
 //! earlier one. A request that may concern other keys, such as a flush or the announcement of a table, waits until none is parked.
+//!
+//! Under `atomicity strict`, all requests of a client keep their order. The marks on keys then order the requests that wait for
+//! branches. If those of other clients waited behind them, each would only begin its own wait when the last one had ended.
 
 use super::Connection;
 use super::batch::{Progress, Request};
 use super::cold::{AHEAD_BYTES_MAX, wake_after};
 use crate::command::{Action, Found, Group, Route, Runner, flag, lookup, queued, script_named};
 use crate::resp::Args;
-use crate::server::Wait;
 use crate::server::dispatch::Service;
 use crate::server::input::Input;
+use crate::server::{Turn, Wait};
 use crate::slot::slot_of;
 use crate::state::transactions::ledger::verb::Verb;
 use crate::state::{Atomicity, DiskNeed, PARKED, Queue, RESUMED, Trial};
@@ -47,7 +50,10 @@ struct Parked {
     slots: Slots,
     /// The client that the last tag has named; 0 may be any client.
     client: u64,
-    writes: bool,
+    /// It keeps its order among such requests of its client.
+    is_ordered: bool,
+    /// Its place among the numbered branches, if it waits for those.
+    turn: Option<Box<Turn>>,
     chain: Option<Chain>,
     /// The values that it waits for, if it was due, and otherwise those that were read ahead.
     due: Option<(Arc<Store>, Arc<Reading>)>,
@@ -63,20 +69,21 @@ impl Parked {
         self.encoded.len() + self.queue.as_ref().map_or(0, |queue| queue.bytes) + values
     }
 
-    fn has_values(&self) -> bool {
-        self.reads.iter().all(|read| read.has_ended())
+    fn is_ready(&self) -> bool {
+        self.turn.as_ref().is_none_or(|turn| !turn.waits())
+            && self.reads.iter().all(|read| read.has_ended())
             && self.due.iter().all(|(_, due)| due.has_ended())
     }
 
-    fn is_write_of(&self, client: u64) -> bool {
-        self.writes && (self.client == client || self.client == 0 || client == 0)
+    fn is_ordered_for(&self, client: u64) -> bool {
+        self.is_ordered && (self.client == client || self.client == 0 || client == 0)
     }
 
     fn follows(&self, earlier: &Parked) -> bool {
         let is_chained =
             self.chain.as_ref().zip(earlier.chain.as_ref()).is_some_and(|(a, b)| Rc::ptr_eq(a, b));
         is_chained
-            || self.writes && earlier.is_write_of(self.client)
+            || self.is_ordered && earlier.is_ordered_for(self.client)
             || self.slots.iter().any(|slot| earlier.slots.binary_search(slot).is_ok())
     }
 }
@@ -103,7 +110,7 @@ enum Order {
 }
 
 /// What has become of a request while others are parked.
-pub(super) enum Turn {
+pub(super) enum Fate {
     Executes,
     IsParked,
     Waits,
@@ -114,10 +121,20 @@ fn is_next_script(found: Found, args: Args<'_>) -> bool {
 }
 
 impl<S: Service> Connection<S> {
-    /// Returns whether a write of the next request's client is parked.
-    fn has_parked_write(&self) -> bool {
+    fn is_strict(&self) -> bool {
+        self.worker.server.atomicity() == Atomicity::Strict
+    }
+
+    /// Returns whether a request keeps its order among such requests of its client.
+    fn is_ordered(&self, found: Found) -> bool {
+        !found.row.has(flag::READONLY) || self.is_strict()
+    }
+
+    /// Returns whether the next request has to follow a parked one of its client.
+    fn follows_own(&self, found: Found) -> bool {
         let client = self.session.client.acts_for.load(Relaxed);
-        self.parking.iter().flat_map(|it| &it.requests).any(|it| it.is_write_of(client))
+        let mut parked = self.parking.iter().flat_map(|it| &it.requests);
+        self.is_ordered(found) && parked.any(|it| it.is_ordered_for(client))
     }
 
     fn order_of(&self, found: Found, args: Args<'_>) -> Order {
@@ -140,7 +157,8 @@ impl<S: Service> Connection<S> {
         };
         match queue {
             Some(queue) if row.route == Route::Transaction => {
-                match queued(queue).all(|(found, _)| has_only_keys(found)) {
+                let is_plain = |found: Found| has_only_keys(found) || found.row.route == Route::Channel;
+                match queued(queue).all(|(found, _)| is_plain(found)) {
                     true => slots_of(&mut queued(queue)),
                     false => Order::Waits,
                 }
@@ -152,7 +170,7 @@ impl<S: Service> Connection<S> {
                 slots_of(&mut std::iter::once((found, args)))
             }
             _ if row.group == Group::Connection || found.action == Action::Multi => Order::Passes,
-            _ if row.route == Route::Channel && !self.has_parked_write() => Order::Passes,
+            _ if row.route == Route::Channel => Order::BySlots(Slots::new()),
             // INFO and other reports.
             _ if matches!(row.route, Route::LocalAndNodes(_))
                 && row.group != Group::Scripting
@@ -171,27 +189,27 @@ impl<S: Service> Connection<S> {
 
     /// Decides about a request while others are parked.
     #[cold]
-    pub(super) fn take_turn(&mut self, request: &Request) -> Turn {
+    pub(super) fn fate_of(&mut self, request: &Request) -> Fate {
         let args = self.decoder.args(&self.input[request.at..], &request.decoded);
         let (Some(found), Some(parking)) = (request.found, &self.parking) else {
-            return Turn::Executes;
+            return Fate::Executes;
         };
         let slots = match self.order_of(found, args) {
-            Order::Passes => return Turn::Executes,
-            Order::Waits => return Turn::Waits,
+            Order::Passes => return Fate::Executes,
+            Order::Waits => return Fate::Waits,
             Order::BySlots(slots) => slots,
         };
         let chain = parking.last_chain.as_ref().filter(|_| is_next_script(found, args));
         let is_chained = chain.is_some_and(|chain| Rc::strong_count(chain) > 1);
-        let follows_write = !found.row.has(flag::READONLY) && self.has_parked_write();
-        if is_chained || follows_write || slots.iter().any(|slot| parking.slots.contains_key(slot))
-        {
-            return if self.park(request, slots, None) { Turn::IsParked } else { Turn::Waits };
+        let shares_slot = slots.iter().any(|slot| parking.slots.contains_key(slot));
+        if is_chained || shares_slot || self.follows_own(found) {
+            let slots = if shares_slot || !self.is_strict() { slots } else { Slots::new() };
+            return if self.park(request, slots, None) { Fate::IsParked } else { Fate::Waits };
         }
         if found.action == Action::TryScript {
             self.end_chain();
         }
-        Turn::Executes
+        Fate::Executes
     }
 
     /// Begins to read the cold values of the requests that were parked behind others, so that their reads overlap. No shard
@@ -225,20 +243,24 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Parks a request that has to wait, if that is for cold values and its link allows it. Returns whether it has.
+    /// Parks a request that has to wait, if that is for cold values or for branches, and its link allows it. Returns whether it has.
     #[cold]
-    pub(super) fn park_for_disk(&mut self, request: &Request) -> bool {
+    pub(super) fn park_waiting(&mut self, request: &Request) -> bool {
         let session = &self.session;
         let may_park = session.is_internal()
-            && session.gate().is_some_and(|gate| gate.takes_late_replies())
-            && self.worker.server.atomicity() != Atomicity::Strict;
-        let (true, Wait::Disk(need), Some(found)) = (may_park, &self.wait, request.found) else {
-            return false;
+            && session.gate().is_some_and(|gate| gate.takes_late_replies());
+        let Some(found) = request.found.filter(|_| may_park) else { return false };
+        let due = match &self.wait {
+            Wait::Disk(need) if let DiskNeed::Values(store, due) = &**need => {
+                Some((store.clone(), due.clone()))
+            }
+            Wait::Branches(_) => None,
+            _ => return false,
         };
-        let DiskNeed::Values(store, due) = &**need else { return false };
         let args = self.decoder.args(&self.input[request.at..], &request.decoded);
         let Order::BySlots(slots) = self.order_of(found, args) else { return false };
-        let is_parked = self.park(request, slots, Some((store.clone(), due.clone())));
+        let slots = if due.is_some() || !self.is_strict() { slots } else { Slots::new() };
+        let is_parked = self.park(request, slots, due);
         if is_parked {
             (self.wait, self.session.at_node.disk) = (Wait::Nothing, None);
         }
@@ -252,6 +274,7 @@ impl<S: Service> Connection<S> {
         slots: Slots,
         due: Option<(Arc<Store>, Arc<Reading>)>,
     ) -> bool {
+        let is_ordered = request.found.is_some_and(|found| self.is_ordered(found));
         let (parking, session) = (self.parking.get_or_insert_default(), &mut self.session);
         let Some(found) = request
             .found
@@ -277,7 +300,8 @@ impl<S: Service> Connection<S> {
         let parked = Parked {
             encoded: encoded.to_vec(),
             client: session.client.acts_for.load(Relaxed),
-            writes: !found.row.has(flag::READONLY),
+            is_ordered,
+            turn: self.wait.take_turn().map(Box::new),
             queue,
             db: session.db(),
             is_quiet: session.is_quiet,
@@ -302,14 +326,15 @@ impl<S: Service> Connection<S> {
         let Some(mut parking) = self.parking.take() else { return };
         // While a script runs, no other thread may reply on this link.
         self.session.client.connection_state.reserve(true);
-        let mut at = 0;
+        // The next request of the input may wait for branches, too.
+        let (own_turn, mut at) = (self.wait.take_turn(), 0);
         while at < parking.requests.len() && !self.session.closing && self.has_room() {
             let (earlier, rest) = parking.requests.split_at_mut(at);
             let (parked, bytes) = (&mut rest[0], parking.bytes);
             let is_shared = |slot: &u16| parking.slots.get(slot) != Some(&1);
             let may_follow =
-                parked.chain.is_some() || parked.writes || parked.slots.iter().any(is_shared);
-            if !parked.has_values() || may_follow && earlier.iter().any(|it| parked.follows(it)) {
+                parked.chain.is_some() || parked.is_ordered || parked.slots.iter().any(is_shared);
+            if !parked.is_ready() || may_follow && earlier.iter().any(|it| parked.follows(it)) {
                 at += 1;
                 continue;
             }
@@ -330,7 +355,11 @@ impl<S: Service> Connection<S> {
             }
         }
         self.session.client.connection_state.reserve(false);
-        self.wait = if self.has_room() { Wait::Nothing } else { Wait::Room };
+        self.wait = match own_turn {
+            Some(turn) => Wait::Branches(Box::new(turn)),
+            None if self.has_room() => Wait::Nothing,
+            None => Wait::Room,
+        };
         let is_empty = parking.requests.is_empty();
         self.parking = Some(parking);
         if is_empty {
@@ -363,11 +392,13 @@ impl<S: Service> Connection<S> {
         };
         let (mut batch, mut progress) = (Vec::new(), Progress::new(true));
         self.decode_batch(&mut batch, 0);
+        self.wait = parked.turn.take().map_or(Wait::Nothing, Wait::Branches);
         self.execute_batch(&batch, &mut progress, None);
         let is_done = progress.consumed > 0;
         if !is_done && !self.session.client.is_killed() {
             self.replies.borrow_mut().writer().truncate(before);
         }
+        parked.turn = self.wait.take_turn().map(Box::new);
         // Compaction may have moved a value, or a request that was parked behind another one has a cold value of its own.
         if let Some(DiskNeed::Values(store, due)) = std::mem::take(&mut self.wait).take_disk_need()
         {

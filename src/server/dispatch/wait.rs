@@ -6,6 +6,7 @@
 
 use super::{Call, Outcome};
 use crate::resp::{Args, Error};
+use crate::server::Turn;
 use crate::server::export::Job;
 use crate::server::purge::Purge;
 use crate::server::standby::Inflow;
@@ -31,9 +32,13 @@ pub(crate) enum Wait {
     Turn,
     /// The disk tier. The connection starts the reads once no shard is locked, and then waits for its `Turn`.
     Disk(Box<DiskNeed>),
-    /// Only those replies, because the links could not keep the order. The request then begins a batch if it can, since its
+    /// The numbered branches that have marked its keys. It keeps its place among them until it has run.
+    Branches(Box<Turn>),
+    /// Only those replies, because the links could not keep the order. The request may then begin a batch, since its
     /// successors need not wait there.
     Order,
+    /// The standby or the log of a local node, which must confirm the earlier requests before another node gets this one.
+    Confirmation,
     /// A primary for one of its slots, since its first try.
     Primary { since: Timestamp },
     /// A task, which asks other members or looks up scripts: see [`Call::await_task`].
@@ -81,7 +86,18 @@ impl Wait {
     /// Returns whether the request has been admitted, and must go on where it has begun.
     #[inline(always)]
     pub(crate) fn has_begun(&self) -> bool {
-        !matches!(self, Wait::Nothing | Wait::Room | Wait::Turn | Wait::Disk(_) | Wait::Order)
+        use Wait::{Branches, Confirmation, Disk, Nothing, Order, Room, Turn};
+        !matches!(self, Nothing | Room | Turn | Disk(_) | Branches(_) | Order | Confirmation)
+    }
+
+    /// Takes the request's place among the numbered branches, if it has one.
+    #[inline]
+    pub(crate) fn take_turn(&mut self) -> Option<Turn> {
+        match std::mem::take(self) {
+            Wait::Branches(turn) => return Some(*turn),
+            other => *self = other,
+        }
+        None
     }
 
     /// Returns whether the request is an EXEC that can no longer be refused. Its reply has no place among the pending ones yet.

@@ -256,7 +256,7 @@ impl Replication {
     }
 
     /// Waits for the verdict on all that was changed or noted before the call, or by requests that are running.
-    fn verdict(&self) -> impl Future<Output = Verdict> + Send + use<> {
+    pub(crate) fn verdict(&self) -> impl Future<Output = Verdict> + Send + use<> {
         let awaited = self.awaited(Keeper::Standby).map(|outflow| (outflow.rounds.mark(), outflow));
         async move {
             match awaited {

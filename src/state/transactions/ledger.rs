@@ -4,6 +4,8 @@
 
 mod census;
 mod locks;
+mod numbered;
+mod order;
 #[cfg(test)]
 mod simulation;
 mod standby;
@@ -11,6 +13,8 @@ pub(crate) mod verb;
 mod work;
 
 pub(crate) use locks::Slots;
+pub(crate) use numbered::KeyAccess;
+pub(crate) use order::Uses;
 pub(crate) use standby::{Undecided, undecided};
 pub(crate) use work::{Layer, Step, Work};
 
@@ -21,7 +25,8 @@ use crate::resp::Error;
 use crate::state::clients::client::Client;
 use crate::state::leases::LeaseGate;
 use crate::store::{Hold, Store};
-use locks::{Locks, Woken};
+use locks::{Locks, Manner, Woken};
+use order::Order;
 use parking_lot::Mutex;
 use standby::{News, Notes};
 use std::collections::{HashMap, HashSet};
@@ -64,6 +69,8 @@ struct Branch {
     client: Arc<Client>,
     epoch: Epoch,
     slots: Slots,
+    /// Its locks are shared, since it is ordered by a number.
+    is_shared: bool,
     /// Since when it has its first locks; `None` while it waits for them.
     locked_ms: Option<u64>,
     /// Since when it does without its coordinator.
@@ -86,7 +93,8 @@ impl Branch {
             let most = config.number_of(id);
             most > 0 && since.is_some_and(|since| now_ms.saturating_sub(since) >= most)
         };
-        let too_long = || exceeds(self.locked_ms, Setting::BusyReplyThreshold).then_some(TOO_LONG);
+        let since = self.locked_ms.filter(|_| !self.is_shared);
+        let too_long = || exceeds(since, Setting::BusyReplyThreshold).then_some(TOO_LONG);
         // The outcome may have to wait for the standby of another party.
         let is_recent = self.sealed_ms.is_some_and(|since| now_ms < since + TAKEOVER_MAX_MS);
         if is_recent && self.work.as_ref().is_none_or(|work| work.keeps_outcome) {
@@ -121,6 +129,7 @@ pub(crate) struct Claim {
     /// It is the first of its transaction.
     pub(crate) begins: bool,
     pub(crate) waits: bool,
+    pub(crate) is_shared: bool,
 }
 
 /// Whether an ordinary request may use its slots.
@@ -136,6 +145,9 @@ pub(crate) enum SlotAccess {
 #[derive(Default)]
 struct State {
     locks: Locks,
+    order: Order,
+    /// The clients whose requests wait in that order, by their positions.
+    turns: HashMap<u64, Arc<Client>>,
     branches: HashMap<u64, Branch>,
     links: HashMap<u64, Link>,
     /// The clients whose requests wait for locks.
@@ -179,6 +191,7 @@ impl State {
         self.note(id, News::Ended);
         let Some(branch) = self.branches.remove(&id) else { return };
         self.locks.unlock(id, &branch.slots);
+        self.order.end(id);
         if branch.locked_ms.is_none() {
             branch.notify(id);
         }
@@ -223,6 +236,7 @@ fn covers(fence: &Fence, slots: &Slots, epoch: Epoch) -> bool {
 pub(crate) struct Ledger {
     store: Arc<Store>,
     is_in_use: AtomicBool,
+    has_locks: AtomicBool,
     state: Mutex<State>,
     /// Notified when a branch begins.
     pub(crate) begun: Notify,
@@ -232,16 +246,18 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) fn new(store: Arc<Store>) -> Self {
-        let (is_in_use, begun, in_doubt) = Default::default();
+        let (is_in_use, has_locks, begun, in_doubt) = Default::default();
         let state = Mutex::new(State { runs: vec![fastrand::u64(..)], ..State::default() });
-        Ledger { store, is_in_use, state, begun, in_doubt }
+        Ledger { store, is_in_use, has_locks, state, begun, in_doubt }
     }
 
     /// Changes the state, and lets those go on whose slots are free then.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
         let (result, now) = (change(&mut state), now_ms());
+        state.advance_order(now);
         let Woken { clients, transactions } = state.locks.advance(now);
+        self.has_locks.store(state.locks.is_exclusive(), Relaxed);
         self.is_in_use.store(!state.locks.is_idle(), Relaxed);
         state.wake(&clients);
         for id in transactions {
@@ -262,17 +278,23 @@ impl Ledger {
         self.store.budget.horizon.set(id, until.map(|until| Hold { until, lapses_at: u64::MAX }));
     }
 
-    /// Returns whether any slot may be locked. The caller must hold the shards of the keys that it is about to use: a
+    /// Returns whether any slot may be locked, or any key marked. The caller must hold the shards of the keys that it is about to use: a
     /// transaction that locks them later cannot read them before.
     #[inline(always)]
     pub(crate) fn is_in_use(&self) -> bool {
         self.is_in_use.load(Relaxed)
     }
 
+    /// Returns whether any slot may be locked, on the same condition. Shared locks do not count.
+    #[inline]
+    pub(crate) fn has_locks(&self) -> bool {
+        self.has_locks.load(Relaxed)
+    }
+
     /// Returns whether a slot is locked, on the same condition.
     #[inline]
     pub(crate) fn is_locked(&self, slot: u16) -> bool {
-        self.is_in_use() && self.state.lock().locks.holders.has(slot)
+        self.has_locks() && self.state.lock().locks.holders.has(slot)
     }
 
     pub(crate) fn is_locked_by(&self, slot: u16, id: u64) -> bool {
@@ -345,7 +367,7 @@ impl Ledger {
             .lock()
             .branches
             .values()
-            .any(|branch| branch.slots == Slots::All && branch.is_applying())
+            .any(|it| it.slots == Slots::All && !it.is_shared && it.is_applying())
     }
 
     /// Registers a coordinator's connection. Returns the node's run.
@@ -361,7 +383,8 @@ impl Ledger {
         (config, now): (&Config, u64),
     ) -> Result<bool, Error> {
         self.add_link(client.clone(), None);
-        let claim = Claim { slots: Slots::All, epoch: Epoch::MAX, begins: true, waits: true };
+        let (slots, epoch) = (Slots::All, Epoch::MAX);
+        let claim = Claim { slots, epoch, begins: true, waits: true, is_shared: false };
         self.lock((id, client), claim, (&Fence::none(), config, now))
     }
 
@@ -383,7 +406,7 @@ impl Ledger {
     pub(crate) fn lock(
         &self,
         (id, client): (u64, &Arc<Client>),
-        Claim { slots, epoch, begins, waits }: Claim,
+        Claim { slots, epoch, begins, waits, is_shared }: Claim,
         (fence, config, time): (&Fence, &Config, u64),
     ) -> Result<bool, Error> {
         self.change(|state| {
@@ -398,10 +421,13 @@ impl Ledger {
             let now = now_ms();
             if waits {
                 state.check_holders(&slots, config, now)?;
+                if !is_shared && state.locks.is_shared(&slots) {
+                    state.obstacle_of_order(config, now).map_or(Ok(()), Err)?;
+                }
             }
             let held =
                 state.branches.get(&id).map_or(const { &Slots::NONE }, |branch| &branch.slots);
-            let is_locked = state.locks.lock((id, held), &slots, waits, now);
+            let is_locked = state.locks.lock((id, held), &slots, Manner { is_shared, waits }, now);
             if !is_locked && !waits {
                 return Err(CONFLICT);
             }
@@ -409,13 +435,17 @@ impl Ledger {
                 client: client.clone(),
                 epoch,
                 slots: Slots::NONE,
+                is_shared,
                 locked_ms: is_locked.then_some(now),
                 sealed_ms: None,
                 commit: None,
                 work: Some(Box::default()),
                 is_applied: false,
             });
-            branch.slots.add(&slots);
+            match branch.slots == Slots::NONE {
+                true => branch.slots = slots,
+                false => branch.slots.add(&slots),
+            }
             branch.epoch = epoch;
             if begins {
                 self.hold_expiry(id, Some(time));
@@ -485,7 +515,7 @@ impl Ledger {
     pub(crate) fn commit(&self, id: u64) -> Result<Due, Error> {
         let mut state = self.state.lock();
         let branch = state.branches.get_mut(&id).filter(|branch| branch.locked_ms.is_some());
-        let branch = branch.ok_or(ABORTED)?;
+        let branch = branch.filter(|branch| !branch.is_shared).ok_or(ABORTED)?;
         let is_in_time =
             branch.commit.get_or_insert_with(|| Commit::prepare(0, Vec::new())).commit();
         is_in_time.then(|| branch.take_due(id)).flatten().ok_or(ABORTED)
@@ -498,6 +528,7 @@ impl Ledger {
             if let Some(branch) = state.branches.get_mut(&id) {
                 branch.is_applied = true;
                 state.locks.unlock(id, &branch.slots);
+                state.order.end(id);
                 state.note(id, News::Changed);
             }
         });
@@ -522,7 +553,8 @@ impl Ledger {
         !self.is_in_use() && self.state.lock().branches.is_empty()
     }
 
-    /// Seals the branches whose coordinator is gone, ends settled ones and vain waits. Returns the branches to apply.
+    /// Seals the branches whose coordinator is gone, ends settled ones and vain waits. Returns the branches to apply,
+    /// apart from numbered ones.
     pub(crate) fn review(&self, config: &Config) -> Vec<Due> {
         self.change(|state| {
             state.links.retain(|_, Link { client, gate, sealed }| {
@@ -539,18 +571,23 @@ impl Ledger {
             for id in state.select(|branch| is_settled(branch) && !branch.is_applying()) {
                 state.end(id);
             }
-            let (branches, now) = (&state.branches, now_ms());
+            let now = now_ms();
+            let are_stuck = state.obstacle_of_order(config, now).is_some();
+            if are_stuck {
+                state.give_up_order();
+            }
+            let branches = &state.branches;
             let is_stuck =
                 |id| branches.get(&id).and_then(|branch| branch.obstacle(config, now)).is_some();
-            let Woken { clients, transactions } = state.locks.give_up(is_stuck);
+            let Woken { clients, transactions } = state.locks.give_up(is_stuck, are_stuck);
             state.wake(&clients);
             transactions.into_iter().for_each(|id| state.end(id));
             if state.branches.values().any(|branch| branch.sealed_ms.is_some()) {
                 self.in_doubt.notify_one();
             }
             let is_frozen = state.is_frozen;
-            let due =
-                state.branches.iter_mut().filter(|(_, branch)| branch.is_applying() && !is_frozen);
+            let is_due = |it: &Branch| it.is_applying() && !it.is_shared && !is_frozen;
+            let due = state.branches.iter_mut().filter(|(_, branch)| is_due(branch));
             due.filter_map(|(&id, branch)| branch.take_due(id)).collect()
         })
     }
@@ -560,6 +597,9 @@ impl Ledger {
         let state = self.state.lock();
         let clients = state.links.values().map(|link| &link.client);
         clients.filter(|it| it.connection_state.is_holding()).for_each(|it| it.kill());
+        // The reply to a numbered branch is held outside its link.
+        let numbered = state.branches.values().filter(|it| it.is_shared && it.is_applied);
+        numbered.for_each(|it| it.client.kill());
     }
 
     /// Aborts the branches that wait for locks.
@@ -634,23 +674,24 @@ impl Ledger {
     /// Takes an answer, or answers a question. The answer must wait for the standby.
     pub(crate) fn inquire(&self, inquiry: Inquiry) -> Option<Inquiry> {
         let id = inquiry.transaction;
-        let stage = self.change(|state| {
+        let (stage, number) = self.change(|state| {
             if inquiry.answer.is_some() {
                 state.branches.get_mut(&id)?.commit.as_mut()?.answered(&inquiry);
+                state.follow_commit(id);
                 return None;
             }
             if !state.runs.contains(&inquiry.asked.run) {
-                return Some(Stage::Lost);
+                return Some((Stage::Lost, 0));
             }
             if let Some(link) = state.links.get_mut(&inquiry.asked.link) {
                 link.sealed.insert(id);
             }
             state.seal(id);
             let commit = state.branches.get_mut(&id).and_then(|branch| branch.commit.as_mut());
-            let stage = commit.map_or(Stage::Absent, |commit| commit.asked(&inquiry));
+            let answer = commit.map_or((Stage::Absent, 0), |it| (it.asked(&inquiry), it.number));
             state.note(id, News::Changed);
-            Some(stage)
+            Some(answer)
         })?;
-        Some(Inquiry { answer: Some(stage), ..inquiry })
+        Some(Inquiry { answer: Some(stage), number, ..inquiry })
     }
 }

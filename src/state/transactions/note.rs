@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! runs run*
-//! part id commit epoch slots time steps keys
+//! part id commit epoch slots time steps keys [packed]
 //! commit id commit
 //! applied id commit
 //! end id
@@ -37,6 +37,8 @@ pub(crate) struct Part<'a> {
     pub(super) steps: &'a [u8],
     /// The keys that it has read, by database and name.
     pub(super) keys: &'a [u8],
+    /// The commands of a numbered branch, which has no steps.
+    pub(super) packed: Option<&'a [u8]>,
 }
 
 impl<'a> Note<'a> {
@@ -44,9 +46,10 @@ impl<'a> Note<'a> {
     pub(crate) fn parse(note: &'a [u8]) -> Option<Self> {
         Some(match split(note)?[..] {
             [b"runs", runs] => Note::Runs(runs),
-            [b"part", id, commit, epoch, slots, time, steps, keys] => {
+            [b"part", id, commit, epoch, slots, time, steps, keys, ref packed @ ..] => {
                 let [id, epoch, time] = [number(id)?, number(epoch)?, number(time)?];
-                Note::Part(Part { id, commit, epoch, slots, time, steps, keys })
+                let packed = packed.first().copied();
+                Note::Part(Part { id, commit, epoch, slots, time, steps, keys, packed })
             }
             [verb @ (b"commit" | b"applied"), id, commit] => {
                 Note::Commit { id: number(id)?, commit, is_applied: verb == b"applied" }
@@ -59,9 +62,10 @@ impl<'a> Note<'a> {
     pub(super) fn encode(self) -> Vec<u8> {
         match self {
             Note::Runs(runs) => join([&b"runs"[..], runs]),
-            Note::Part(Part { id, commit, epoch, slots, time, steps, keys }) => {
+            Note::Part(Part { id, commit, epoch, slots, time, steps, keys, packed }) => {
                 let [id, epoch, time] = [id, epoch, time].map(u64::to_le_bytes);
-                join([&b"part"[..], &id, commit, &epoch, slots, &time, steps, keys])
+                let fields = [&b"part"[..], &id, commit, &epoch, slots, &time, steps, keys];
+                join(fields.into_iter().chain(packed))
             }
             Note::Commit { id, commit, is_applied } => {
                 let verb = if is_applied { "applied" } else { "commit" };

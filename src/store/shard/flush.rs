@@ -39,6 +39,7 @@ impl Shard {
     /// [`Shard::sweep_dead`] and evictions remove them.
     pub(in crate::store) fn flush(&mut self, db: Option<u8>, policy: Policy, budget: &Budget) {
         self.touch_flushed(db);
+        self.note_all_changed();
         self.forget_readers(budget);
         match db {
             Some(db) if !self.has_no_other(db) => {
@@ -113,6 +114,7 @@ impl Shard {
             }
         }
         self.tags.swap(a, b);
+        self.note_all_changed();
         if self.exemptions().is_some_and(|rules| rules.has_database(a) != rules.has_database(b)) {
             self.begin_review();
         }

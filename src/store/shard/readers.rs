@@ -9,6 +9,7 @@ use super::super::tags::Tags;
 use super::super::tracked::Tracked;
 use super::super::watched::Watched;
 use super::super::{Budget, SHARDS, tentative};
+use super::recent::Recent;
 use super::{Common, Shard, Unwalked};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -26,6 +27,8 @@ pub(in crate::store) struct Followers {
     pub(in crate::store) watched: Watched,
     pub(in crate::store) journal: Taps,
     pub(in crate::store) moments: Vec<Unwalked>,
+    /// Set once a read has asked for the age of a key.
+    pub(super) recent: Option<Box<Recent>>,
     tracked: Tracked,
     /// The memory of `tracked`, in bytes.
     pub(super) bytes: usize,
@@ -48,6 +51,7 @@ impl Followers {
         extent: Option<Extent>,
     ) {
         let Name { hash, tag, key } = name;
+        self.recent.iter_mut().for_each(|recent| recent.note(hash));
         if !self.journal.is_empty() {
             self.journal.note(&parts.hasher, (hash, tags.db(tag), key), extent);
         }
@@ -113,6 +117,7 @@ impl Shard {
         match effect {
             Effect::None => return,
             Effect::State => {
+                self.followers.recent.iter_mut().for_each(|recent| recent.note(name.hash));
                 if !self.followers.journal.is_empty() {
                     let key = (name.hash, self.tags.db(name.tag), name.key);
                     self.followers.journal.note(&self.parts.hasher, key, Some(Extent::InPlace));

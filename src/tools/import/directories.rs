@@ -15,7 +15,7 @@ use crate::slot::{SLOTS, SlotSet};
 use crate::state::durability::replication::Kind;
 use crate::state::transactions::ledger::{Undecided, undecided};
 use anyhow::{Context, Result, bail, ensure};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Finds the part of a file that is to be loaded.
@@ -280,18 +280,21 @@ pub(super) fn load(copies: Vec<Copy>, loader: &mut Loader) -> Result<()> {
             .filter(|copy| copy.excerpt.extent != Extent::TooNew)
             .filter_map(|copy| copy.note.as_ref()),
     )?;
-    let mut committed = BTreeSet::new();
+    let mut committed = BTreeMap::new();
     for copy in copies.iter().filter(|copy| copy.is_used()) {
-        committed.extend(transactions(copy)?.iter().filter(|it| it.is_committed).map(|it| it.id));
+        let parts = transactions(copy)?.into_iter().filter(|it| it.is_committed);
+        committed.extend(parts.map(|it| (it.id, it.number)));
     }
     let newest = copies.iter().rposition(|it| it.is_used() && it.excerpt.extent == Extent::Whole);
     let mut seen = SlotSet::default();
     for (at, copy) in copies.into_iter().enumerate().filter(|(_, copy)| copy.is_used()) {
         let is_whole = copy.excerpt.extent == Extent::Whole;
-        let (parts, path) = (transactions(&copy)?, copy.path().to_owned());
+        let (mut parts, path) = (transactions(&copy)?, copy.path().to_owned());
         let (unix_ms, mut scratch) = (copy.unix_ms(), read(copy.excerpt.file, loader)?);
         // Another node has applied its part of these.
-        for part in parts.into_iter().filter(|part| committed.contains(&part.id)) {
+        parts.retain(|part| committed.contains_key(&part.id));
+        parts.sort_by_key(|part| (committed[&part.id], part.id));
+        for part in parts {
             scratch.now = part.now.unwrap_or(unix_ms);
             for (db, request) in part.steps {
                 scratch.execute(db, crate::resp::Proto::Resp2, request.args());

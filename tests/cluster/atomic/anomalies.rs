@@ -43,18 +43,7 @@ pub struct Txn {
     pub ahead: usize,
 }
 
-impl Op {
-    fn key(&self) -> Key {
-        let (Op::Append(key, _) | Op::Read(key, _)) = self;
-        *key
-    }
-}
-
 impl Txn {
-    fn shares_key(&self, other: &Txn) -> bool {
-        self.ops.iter().any(|op| other.ops.iter().any(|it| it.key() == op.key()))
-    }
-
     /// Returns its reads, each with its position.
     fn reads(&self) -> impl Iterator<Item = (usize, Key, &[u32])> {
         self.ops.iter().enumerate().filter_map(|(at, op)| match op {
@@ -88,7 +77,7 @@ enum Order {
     /// It has not found the element of the other one.
     ReadWrite,
     RealTime,
-    /// Its connection has sent it before the other one, which uses one of its keys.
+    /// Its connection has sent it before the other one.
     Pipeline,
 }
 
@@ -229,9 +218,9 @@ pub fn find(history: &[Txn], losses: &[Loss]) -> Option<(Time, String)> {
         }
     }
     for (at, txn) in history.iter().enumerate().filter(|&(at, _)| is_committed[at]) {
-        let ahead =
-            (at - txn.ahead..at).filter(|&it| is_committed[it] && history[it].shares_key(txn));
-        ahead.for_each(|earlier| graph.add(earlier, at, Order::Pipeline));
+        if let Some(earlier) = (at - txn.ahead..at).rfind(|&it| is_committed[it]) {
+            graph.add(earlier, at, Order::Pipeline);
+        }
     }
     let mut cycle = graph.cycle(graph.find_cycle()?);
     cycle.retain(|&(at, _)| at < history.len());
@@ -303,14 +292,16 @@ mod tests {
     }
 
     #[test]
-    fn a_pipeline_keeps_its_order_for_each_key() {
+    fn a_pipeline_keeps_its_order() {
         let pipelined = |all: &str| {
             let mut history = concurrent(all);
             history[1].ahead = 1;
             history
         };
-        assert_eq!(find(&pipelined("a+1, b+2, a= b=2"), &[]), None);
-        for history in ["a+1, a=", "a=1, a+1", "a+1, b+3 a+2, a=21"] {
+        assert_eq!(find(&pipelined("a+1, b+2, a=1 b="), &[]), None);
+        for history in
+            ["a+1, a=", "a=1, a+1", "a+1, b+3 a+2, a=21", "a+1, b+2, a= b=2", "b=2, a=, a+1 b+2"]
+        {
             assert_eq!(find(&concurrent(history), &[]), None);
             assert_found(&pipelined(history), "Pipeline");
         }

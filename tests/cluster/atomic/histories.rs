@@ -4,7 +4,7 @@
 
 use super::colocation::automatic::automatic;
 use super::counter;
-use super::workload::{ALL, Record, Way, Workload};
+use super::workload::{ALL, Record, UNLOCKED, Way, Workload};
 use crate::cluster::cuts::{ALONE, Cuts, GROUP};
 use crate::cluster::faults::{Faults, VOTERS};
 use crate::cluster::harness::Cluster;
@@ -31,13 +31,17 @@ fn check(record: &Record, losses: &Losses) {
 }
 
 #[test]
-fn atomicity_node_has_anomalies() {
+fn the_lower_levels_have_anomalies() {
     let cluster = Cluster::start_with(3, 1);
-    assert_eq!(cluster.conn().cmd("CONFIG SET atomicity node"), ok());
     let doors = list(cluster.coordinators.iter().map(|one| one.server.addr.clone()).collect());
-    let kinds: [(&'static [Way], &str); 2] =
-        [(&[Way::Plain, Way::Exec], "cycle"), (&[Way::WatchedTransfer, Way::Audit], "a total")];
-    for (ways, expected) in kinds {
+    let kinds: [(&str, &'static [Way], &str); 4] = [
+        ("node", &[Way::Plain, Way::Exec], "cycle"),
+        ("node", &[Way::WatchedTransfer, Way::Audit], "a total"),
+        ("transactions", &[Way::PlainPipeline, Way::ReadPipeline], "cycle"),
+        ("transactions", &[Way::Mset, Way::Mget], "a total"),
+    ];
+    for (level, ways, expected) in kinds {
+        assert_eq!(cluster.conn().cmd(&format!("CONFIG SET atomicity {level}")), ok());
         wait_for(expected, || {
             let load = Workload::start(vec![(doors.clone(), None); CLIENTS], ways, 1);
             load.advance(50);
@@ -63,13 +67,12 @@ fn with_many_clients_on_few_keys() {
 }
 
 /// No node fails, so every transaction that a crash interrupts is checked on all its keys.
-#[test]
-fn while_slots_move_and_a_coordinator_crashes() {
+fn move_slots_and_crash_a_coordinator(ways: &'static [Way]) {
     let (seed, seconds) = seed_and_seconds(1);
     let (mut cluster, mut losses) = (Cluster::start_with(2, 1), Losses::default());
     let doors = [0, 1].map(|at| list(vec![cluster.coordinators[at].server.addr.clone()]));
     let places = (0..CLIENTS).map(|at| (doors[at % 2].clone(), None));
-    let load = Workload::start(places.collect(), ALL, seed);
+    let load = Workload::start(places.collect(), ways, seed);
     let crash = |cluster: &mut Cluster| {
         load.advance(10);
         cluster.coordinators[1].server.kill();
@@ -92,6 +95,16 @@ fn while_slots_move_and_a_coordinator_crashes() {
         losses.read_log(&member.server.addr, &member.server.stderr());
     }
     check(&record, &losses);
+}
+
+#[test]
+fn while_slots_move_and_a_coordinator_crashes() {
+    move_slots_and_crash_a_coordinator(ALL);
+}
+
+#[test]
+fn without_locks_while_slots_move_and_a_coordinator_crashes() {
+    move_slots_and_crash_a_coordinator(UNLOCKED);
 }
 
 /// Each owner has a standby in sync when it is killed, so nothing may be lost.

@@ -41,6 +41,14 @@ pub enum Way {
     Confined,
     /// Many of the ways above, and payments, without waiting for each reply.
     Pipeline,
+    /// A pipeline of commands and MULTI blocks, none of which needs locks.
+    PlainPipeline,
+    /// Such a pipeline that only reads.
+    ReadPipeline,
+    /// Sets one key in each slot of the round, with a total of 0, or deletes them all.
+    Mset,
+    /// Reads or counts those keys.
+    Mget,
     WatchedTransfer,
     ScriptedTransfer,
     /// Turns a unit of an account into an element of a purse.
@@ -59,6 +67,10 @@ pub const ALL: &[Way] = &[
     Way::Undeclared,
     Way::Confined,
     Way::Pipeline,
+    Way::PlainPipeline,
+    Way::ReadPipeline,
+    Way::Mset,
+    Way::Mget,
     Way::WatchedTransfer,
     Way::ScriptedTransfer,
     Way::Withdrawal,
@@ -66,6 +78,10 @@ pub const ALL: &[Way] = &[
     Way::AwaitedPayment,
     Way::Audit,
 ];
+
+/// The ways that take no exclusive locks, so that nothing but numbers and checks orders them.
+pub const UNLOCKED: &[Way] =
+    &[Way::Plain, Way::Exec, Way::PlainPipeline, Way::ReadPipeline, Way::Mset, Way::Mget];
 
 #[derive(Clone, Copy, Debug)]
 struct Round {
@@ -79,6 +95,10 @@ fn name(kind: &str, Key { tag, round }: Key) -> String {
     } else {
         format!("tx:{kind}:{tag}:{round}")
     }
+}
+
+fn shares(round: Round) -> String {
+    round.keys.map(|key| name("share", key)).join(" ")
 }
 
 fn number(value: &Value) -> i64 {
@@ -266,7 +286,24 @@ impl Client {
                 let ops = self.draw_all(way, round);
                 self.on_lists(way, ops)
             }
-            Way::Pipeline => self.pipeline(round),
+            Way::Pipeline | Way::PlainPipeline | Way::ReadPipeline => self.pipeline(way, round),
+            Way::Mset if amount % 8 == 0 => self.ask(&[format!("DEL {}", shares(round))]).map(drop),
+            Way::Mset => {
+                let share = |at| if at == 0 { amount * (1 - TAGS as i64) } else { amount };
+                let pair = |(at, key)| format!(" {} {}", name("share", key), share(at));
+                let pairs: String = round.keys.into_iter().enumerate().map(pair).collect();
+                self.ask(&[format!("MSET{pairs}")]).map(drop)
+            }
+            Way::Mget if amount % 4 == 0 => {
+                let count = self.ask(&[format!("EXISTS {}", shares(round))])?.int();
+                self.note_total(round, count % TAGS as i64);
+                Ok(())
+            }
+            Way::Mget => {
+                let values = self.ask(&[format!("MGET {}", shares(round))])?;
+                self.note_total(round, values.items().iter().map(number).sum());
+                Ok(())
+            }
             Way::WatchedTransfer => {
                 self.ask(&[format!("WATCH {from} {to}")])?;
                 let less = number(&self.ask(&[format!("GET {from}")])?) - amount;
@@ -348,7 +385,16 @@ impl Client {
         replies.map(drop)
     }
 
-    fn draw_pipelined(&mut self, mut round: Round) -> Request {
+    fn draw_pipelined(&mut self, kind: Way, mut round: Round) -> Request {
+        if kind != Way::Pipeline {
+            let way = if self.random.u8(..5) == 0 { Way::Exec } else { Way::Plain };
+            let as_read = |op| match op {
+                Op::Append(key, _) if kind == Way::ReadPipeline => Op::Read(key, Vec::new()),
+                op => op,
+            };
+            let ops = self.draw_all(way, round).into_iter().map(as_read).collect();
+            return self.request(way, ops);
+        }
         let ways = [Way::Plain, Way::Exec, Way::Declared, Way::Confined, Way::Payment];
         // Such a script makes the connection wait.
         let way =
@@ -364,14 +410,14 @@ impl Client {
     }
 
     /// Sends some requests at once, and a further one after each reply, as a library does whose threads share a connection.
-    fn pipeline(&mut self, round: Round) -> Result<(), Outcome> {
+    fn pipeline(&mut self, kind: Way, round: Round) -> Result<(), Outcome> {
         self.ask(&["PING".into()]).map_err(|_| Outcome::Refused)?;
         let (mut conn, mut unsent) = (self.conn.take().unwrap(), self.random.usize(2..=DEPTH_MAX));
         let (depth, mut sent) = (self.random.usize(2..=unsent), VecDeque::new());
         let (mut done, mut is_open) = (Vec::<Txn>::new(), true);
         loop {
             let count = if is_open { unsent.min(depth - sent.len()) } else { 0 };
-            let new = Vec::from_iter((0..count).map(|_| self.draw_pipelined(round)));
+            let new = Vec::from_iter((0..count).map(|_| self.draw_pipelined(kind, round)));
             conn.send_all(&Vec::from_iter(new.iter().flat_map(Request::as_sent)));
             unsent -= count;
             sent.extend(new);
@@ -417,10 +463,14 @@ impl Client {
             [format!("GET {}", name("account", key)), format!("LLEN {}", name("purse", key))]
         });
         let total: i64 = self.exec(lines.concat())?.iter().map(number).sum();
+        self.note_total(round, total);
+        Ok(())
+    }
+
+    fn note_total(&self, round: Round, total: i64) {
         if total != 0 {
             self.record.lock().unwrap().imbalances.push((round, now(), total));
         }
-        Ok(())
     }
 
     fn exec(&mut self, mut lines: Vec<String>) -> Result<Vec<Value>, Outcome> {

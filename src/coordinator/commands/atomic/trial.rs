@@ -114,11 +114,17 @@ impl Coordinator {
         let follows_scripts = follows && call.session.routing.in_flight == InFlight::Scripts;
         let script = script_named(call.server, runs, args);
         let is_plain = !follows_scripts
-            && call.server.atomicity() != Atomicity::Strict
             && call.session.caching.is_none()
             && script.as_deref().is_some_and(is_confined);
         if follows && !follows_scripts && !is_plain {
             return wait_for_order(call);
+        }
+        if is_plain && call.server.atomicity() == Atomicity::Strict {
+            if let Some(outcome) = self.begin_pipeline(call, found, args) {
+                return outcome;
+            } else if !self.keeps_order(call, std::iter::once((found, args))) {
+                return Outcome::Wait;
+            }
         }
         let is_unknown = script.is_none() && matches!(runs, Runs::Digest(_));
         if is_unknown && self.learn(call, std::iter::once(args.at(1))) {
@@ -156,7 +162,11 @@ impl Coordinator {
             return call.reject_request(Error::CLUSTER_DOWN);
         }
         let routing = &mut call.session.routing;
-        routing.in_flight = if is_plain { InFlight::Anywhere } else { InFlight::Scripts };
+        routing.in_flight = match routing.in_flight {
+            _ if !is_plain => InFlight::Scripts,
+            ordered @ InFlight::AtNodeOf(_) if call.server.atomicity() == Atomicity::Strict => ordered,
+            _ => InFlight::Anywhere,
+        };
         routing.scripts = routing.scripts.wrapping_add(1);
         link.sent_scripts().last = (!is_plain).then_some((client, routing.scripts));
         let tried = Box::new(Tried {

@@ -10,6 +10,7 @@ use crate::coordinator::router::dedicated::DedicatedLinks;
 use crate::resp::{Args, ArgsBuf, Proto};
 use crate::server::failure::Failure;
 use crate::server::{Client, Queue, Server};
+use crate::state::User;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -34,6 +35,18 @@ pub(crate) enum Role {
     Contender,
     /// It follows one of these on its connection.
     Guest,
+}
+
+/// How the batch of a member is ordered among others. A member can take any later way as well, at a higher cost.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Way {
+    /// It only reads, and its replies count if its keys have not just changed.
+    #[default]
+    Checked,
+    /// None of its commands needs the reply of another node, so its batch is ordered by a number.
+    Numbered,
+    /// Its batch locks slots.
+    Locked,
 }
 
 /// How a member is executed.
@@ -71,8 +84,6 @@ pub(crate) type Executed = Result<Option<Committed>, Failure>;
 
 /// What a member has that is a batch of its own.
 pub(crate) struct Single {
-    /// The router that has queued it. That of a client with CLIENT TRACKING has the client's own links.
-    pub(crate) router: Rc<Router>,
     pub(crate) condition: Condition,
     pub(crate) result: oneshot::Sender<Executed>,
 }
@@ -86,10 +97,19 @@ pub(crate) enum Recipient {
 pub(crate) struct Member {
     pub(crate) work: Work,
     pub(crate) role: Role,
+    pub(crate) way: Way,
+    /// It is a `Transaction` that has needed locks from the start, so other requests for its slots had better join it.
+    pub(crate) wants_locks: bool,
+    /// The nodes have executed and counted its reads, but their replies were discarded.
+    pub(crate) was_read: bool,
+    /// The router with its client's own links, if nodes attribute it to those (CLIENT TRACKING).
+    pub(crate) own: Option<Rc<Router>>,
+    /// The user whose rules a node applies to its scripts.
+    pub(crate) user: Option<Arc<User>>,
     pub(crate) mode: Mode,
     pub(crate) client: Arc<Client>,
     pub(crate) recipient: Recipient,
-    /// Those of its declared and watched keys, sorted.
+    /// Those of its declared and watched keys, sorted, once it takes locks.
     pub(crate) slots: Vec<u16>,
     /// Its batch may have so many members, since a larger one has failed or has taken long.
     pub(super) company_max: usize,
@@ -120,6 +140,11 @@ pub(crate) fn may_share(found: Found) -> bool {
         && row.run.runs.map_or(has_names, |runs| runs != Runs::Function)
 }
 
+/// Returns whether a request outside of MULTI may block its client, and so cannot share a batch.
+pub(crate) fn may_block(found: Found, args: Args<'_>) -> bool {
+    found.row.run.wait.is_some_and(|wait| !matches!(wait(args), Ok(None)))
+}
+
 impl Work {
     pub(crate) fn requests(&self) -> impl Iterator<Item = (Found, Args<'_>)> {
         let (request, queue) = match self {
@@ -148,19 +173,39 @@ impl Member {
     pub(crate) fn new(
         (client, mode): (Arc<Client>, Mode),
         work: Work,
-        role: Role,
+        (role, way): (Role, Way),
         recipient: Recipient,
     ) -> Self {
-        let mut slots = Vec::from_iter(named_slots(work.requests()));
-        if let Recipient::Task(single) = &recipient
-            && let Condition::Unchanged(watch) = &single.condition
-        {
+        let mut member = Member {
+            work,
+            role,
+            way,
+            wants_locks: role == Role::Transaction && way == Way::Locked,
+            was_read: false,
+            own: None,
+            user: None,
+            mode,
+            client,
+            recipient,
+            slots: Vec::new(),
+            company_max: MEMBERS_MAX,
+            is_overdue: false,
+        };
+        if way == Way::Locked {
+            member.take_locks();
+        }
+        member
+    }
+
+    /// Makes its next batch one that locks slots.
+    pub(crate) fn take_locks(&mut self) {
+        let mut slots = Vec::from_iter(named_slots(self.requests()));
+        if let Condition::Unchanged(watch) = self.condition() {
             slots.extend(&watch.slots);
         }
         slots.sort_unstable();
         slots.dedup();
-        let company_max = MEMBERS_MAX;
-        Member { work, role, mode, client, recipient, slots, company_max, is_overdue: false }
+        (self.way, self.slots) = (Way::Locked, slots);
     }
 
     pub(crate) fn requests(&self) -> impl Iterator<Item = (Found, Args<'_>)> {
@@ -176,7 +221,9 @@ impl Member {
 
     /// Returns the most members that its batch may have.
     pub(super) fn company_max(&self) -> usize {
-        if self.role == Role::Single { 1 } else { self.company_max }
+        // With locks, a node tracks the reads of a batch for only one client.
+        let is_single = self.role == Role::Single || self.way == Way::Locked && self.own.is_some();
+        if is_single { 1 } else { self.company_max }
     }
 
     /// Returns whether so many replies wait for its client that it should not be executed yet.

@@ -26,15 +26,20 @@ fn own_link(own: &Router, id: NodeId) -> Option<(usize, Rc<Link>)> {
     Some((node, routes.link(node, proto, Class::Fast).clone()))
 }
 
+/// Returns the id by which a node knows the client that has this router. `None` if the node has left the table.
+pub(crate) fn tracking_id(own: &Router, node: NodeId) -> Result<Option<u64>, Halt> {
+    let Some((index, link)) = own_link(own, node) else { return Ok(None) };
+    Ok(Some(match own.routes().local(index).and(own.tracker()) {
+        Some(tracker) => tracker.client(),
+        None => link.client_id.get().ok_or(Halt::Unlinked(node))?.unsigned_abs(),
+    }))
+}
+
 impl Attempt {
     /// Tells a participant the client's own link, for NOLOOP or as the reader of a key.
     pub(super) fn track(&self, node: NodeId, key: Option<&[u8]>) -> Result<(), Halt> {
         let Some(own) = &self.own else { return Ok(()) };
-        let Some((index, link)) = own_link(own, node) else { return Ok(()) };
-        let client = match own.routes().local(index).and(own.tracker()) {
-            Some(tracker) => tracker.client(),
-            None => link.client_id.get().ok_or(Halt::Unlinked(node))?.unsigned_abs(),
-        };
+        let Some(client) = tracking_id(own, node)? else { return Ok(()) };
         self.participant(node)?.line.send(&self.inbox, Verb::Track { client, key }, b"", false);
         Ok(())
     }

@@ -20,6 +20,10 @@ pub(crate) struct Execution {
     pub(crate) mixes_slots: bool,
     /// The script was undone, and waits for locked slots.
     pub(crate) repeats_script: bool,
+    /// It was undone because a numbered branch has marked a key.
+    pub(crate) has_met_marks: bool,
+    /// The position at which a request has last waited for numbered branches. While that is its turn, no mark stops it.
+    pub(crate) turn: u64,
     /// The current error reply comes from a script, and is already counted.
     pub(crate) error_counted: bool,
     /// SCRIPT DEBUG was refused, so the next script is, too.

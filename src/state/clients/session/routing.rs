@@ -11,8 +11,8 @@ pub(crate) enum InFlight {
     Anywhere,
     /// At nodes of other processes, by the table with this number. So a local node may execute the next request.
     Remote(NonZeroU16),
-    /// Sent under `atomicity strict`. `slot` is one of the last request, if all have gone to one node.
-    Ordered { slot: Option<u16>, writes: bool },
+    /// Sent under `atomicity strict`, all to the node of this slot.
+    AtNodeOf(u16),
     /// They are scripts, which their node may return.
     Scripts,
     /// In the worker's queue of transactions, so later requests must join them or wait.
@@ -31,6 +31,12 @@ pub(crate) struct Routing {
     pub(crate) uses_own_links: bool,
     /// The current batch has only plain reads.
     pub(crate) only_reads: bool,
+    /// The current batch needs several nodes under `atomicity strict`.
+    pub(crate) is_spread: bool,
+    /// Output of local nodes is held, so a failover may still undo their last requests.
+    pub(crate) has_holds: bool,
+    /// The bit of the local node that has executed the last request.
+    pub(crate) executed_at: u8,
     /// The bits of the local nodes at which a request has waited, possibly for locks.
     pub(crate) waited_at: u8,
 }
@@ -44,6 +50,9 @@ impl Default for Routing {
             raised: 0,
             uses_own_links: false,
             only_reads: false,
+            is_spread: false,
+            has_holds: false,
+            executed_at: 0,
             waited_at: 0,
         }
     }

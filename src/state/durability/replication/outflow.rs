@@ -21,6 +21,13 @@ pub(crate) enum Verdict {
     Lost,
 }
 
+impl Verdict {
+    /// Returns whether output may reveal the round. It `needs_standby` after a write that `min-replicas-to-write` has admitted.
+    pub(crate) fn allows_reply(self, needs_standby: bool) -> bool {
+        self == Verdict::Acknowledged || self == Verdict::Revoked && !needs_standby
+    }
+}
+
 /// Lets a waiter have its round sent without waking the sender. Returns false if it cannot.
 pub(crate) type SendHere = Box<dyn Fn() -> bool + Send + Sync>;
 

@@ -2,6 +2,8 @@
 //!
 //! Transactions get their slots in the order of arrival. An ordinary request takes no lock: it waits until none of its
 //! slots is locked, and no transaction gets these before it has had its turn.
+//!
+//! Numbered branches (`order.rs`) take *shared* locks, which exclude neither each other nor ordinary requests.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
@@ -42,6 +44,13 @@ impl Slots {
         }
     }
 
+    pub(super) fn has(&self, slot: u16) -> bool {
+        match self {
+            Slots::All => true,
+            Slots::These(slots) => slots.contains(&slot),
+        }
+    }
+
     fn overlaps(&self, other: &Slots) -> bool {
         match (self, other) {
             (Slots::These(own), Slots::These(other)) => !own.is_disjoint(other),
@@ -69,9 +78,18 @@ impl FromIterator<u16> for Slots {
     }
 }
 
+/// How a transaction asks for locks.
+#[derive(Clone, Copy)]
+pub(super) struct Manner {
+    pub(super) is_shared: bool,
+    /// It is queued if the slots are taken.
+    pub(super) waits: bool,
+}
+
 /// A transaction that waits, or the request of a client.
 struct Waiter {
     id: u64,
+    is_shared: bool,
     slots: Slots,
     since_ms: u64,
     /// Set while a request has its turn.
@@ -101,6 +119,7 @@ impl Holders {
     pub(super) fn find(&self, slots: &Slots, is_it: impl Fn(u64) -> bool) -> Option<u64> {
         let (of_all, is_it) = (self.of_all.iter(), |id: &&u64| is_it(**id));
         match slots {
+            _ if self.is_empty() => None,
             Slots::All => of_all.chain(self.by_slot.values()).find(is_it),
             Slots::These(slots) if slots.is_empty() => None,
             Slots::These(slots) => {
@@ -108,6 +127,10 @@ impl Holders {
             }
         }
         .copied()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.of_all.is_none() && self.by_slot.is_empty()
     }
 
     fn are_free(&self, slots: &Slots) -> bool {
@@ -129,6 +152,7 @@ impl Holders {
 #[derive(Default)]
 pub(super) struct Locks {
     pub(super) holders: Holders,
+    shared: HashMap<u64, Slots>,
     /// The flushes that run in slices. No transaction gets a slot before they have ended.
     pub(super) bars: usize,
     transactions: VecDeque<Waiter>,
@@ -137,7 +161,30 @@ pub(super) struct Locks {
 
 impl Locks {
     pub(super) fn is_idle(&self) -> bool {
-        self.holders.of_all.is_none() && self.holders.by_slot.is_empty() && self.requests.is_empty()
+        !self.is_exclusive() && self.shared.is_empty()
+    }
+
+    /// Returns whether ordinary requests have to ask for their slots.
+    pub(super) fn is_exclusive(&self) -> bool {
+        !self.holders.is_empty() || !self.requests.is_empty()
+    }
+
+    /// Returns whether any of these slots has a shared lock.
+    pub(super) fn is_shared(&self, slots: &Slots) -> bool {
+        self.shared.values().any(|shared| shared.overlaps(slots))
+    }
+
+    /// Adds a shared lock, whoever waits.
+    pub(super) fn share(&mut self, id: u64, slots: &Slots) {
+        self.shared.entry(id).and_modify(|own| own.add(slots)).or_insert_with(|| slots.clone());
+    }
+
+    pub(super) fn unshare(&mut self, id: u64) {
+        self.shared.remove(&id);
+    }
+
+    fn grant(&mut self, id: u64, slots: &Slots, is_shared: bool) {
+        if is_shared { self.share(id, slots) } else { self.holders.add(id, slots) }
     }
 
     /// Locks further slots for a transaction that holds `held`. If that fails and it `waits`, it is queued.
@@ -145,22 +192,28 @@ impl Locks {
         &mut self,
         (id, held): (u64, &Slots),
         slots: &Slots,
-        waits: bool,
+        Manner { is_shared, waits }: Manner,
         now_ms: u64,
     ) -> bool {
+        // Shared locks may follow each other without a gap, so they overtake nobody who needs one.
+        let may_overtake = |other: &Waiter| match is_shared {
+            true => other.is_shared,
+            false => !waits && other.woken_ms.is_none() && now_ms < other.since_ms + OVERTAKEN_MS,
+        };
         let is_ahead = |other: &Waiter| {
-            (waits || other.woken_ms.is_some() || now_ms >= other.since_ms + OVERTAKEN_MS)
+            !may_overtake(other)
                 && other.slots.overlaps(slots)
                 && !other.slots.overlaps(held)
         };
         let is_free = self.bars == 0
             && self.holders.find(slots, |holder| holder != id).is_none()
+            && (is_shared || !self.is_shared(slots))
             && !self.requests.iter().chain(&self.transactions).any(is_ahead);
         if is_free && *held != Slots::All {
-            self.holders.add(id, slots);
+            self.grant(id, slots, is_shared);
         } else if waits {
-            let waiter = Waiter { id, slots: slots.clone(), since_ms: now_ms, woken_ms: None };
-            self.transactions.push_back(waiter);
+            let (slots, since_ms) = (slots.clone(), now_ms);
+            self.transactions.push_back(Waiter { id, is_shared, slots, since_ms, woken_ms: None });
         }
         is_free
     }
@@ -168,8 +221,9 @@ impl Locks {
     /// Ends the locks of a transaction, or its wait for them.
     pub(super) fn unlock(&mut self, id: u64, slots: &Slots) {
         self.transactions.retain(|waiter| waiter.id != id);
+        self.unshare(id);
         self.holders.of_all.take_if(|holder| *holder == id);
-        let Slots::These(slots) = slots else { return };
+        let (Slots::These(slots), false) = (slots, self.holders.is_empty()) else { return };
         for slot in slots {
             if self.holders.by_slot.get(slot) == Some(&id) {
                 self.holders.by_slot.remove(slot);
@@ -181,7 +235,7 @@ impl Locks {
     pub(super) fn wait(&mut self, client: u64, slots: Slots, now_ms: u64) {
         let before = self.requests.extract_if(.., |request| request.id == client).next();
         let since_ms = before.map_or(now_ms, |request| request.since_ms);
-        self.requests.push(Waiter { id: client, slots, since_ms, woken_ms: None });
+        self.requests.push(Waiter { id: client, is_shared: true, slots, since_ms, woken_ms: None });
     }
 
     pub(super) fn has_turn(&self, client: u64) -> bool {
@@ -207,22 +261,31 @@ impl Locks {
             }
             claimed.add(&request.slots);
         }
-        self.transactions.retain(|Waiter { id, slots, .. }| {
-            let waits = self.bars > 0 || slots.overlaps(&claimed) || !self.holders.are_free(slots);
+        let mut transactions = std::mem::take(&mut self.transactions);
+        transactions.retain(|&Waiter { id, is_shared, ref slots, .. }| {
+            let waits = self.bars > 0
+                || slots.overlaps(&claimed)
+                || !self.holders.are_free(slots)
+                || !is_shared && self.is_shared(slots);
             if waits {
                 claimed.add(slots);
             } else {
-                self.holders.add(*id, slots);
-                woken.transactions.push(*id);
+                self.grant(id, slots, is_shared);
+                woken.transactions.push(id);
             }
             waits
         });
+        self.transactions = transactions;
         woken
     }
 
-    /// Removes those that wait for a transaction which meets a condition.
-    pub(super) fn give_up(&mut self, is_stuck: impl Fn(u64) -> bool) -> Woken {
-        let is_vain = |waiter: &Waiter| self.holders.find(&waiter.slots, &is_stuck).is_some();
+    /// Removes those that wait for a transaction which meets a condition, or for shared locks if those `are_stuck`.
+    pub(super) fn give_up(&mut self, is_stuck: impl Fn(u64) -> bool, are_stuck: bool) -> Woken {
+        let (holders, shared) = (&self.holders, &self.shared);
+        let is_vain = |Waiter { slots, is_shared, .. }: &Waiter| {
+            holders.find(slots, &is_stuck).is_some()
+                || are_stuck && !is_shared && shared.values().any(|it| it.overlaps(slots))
+        };
         let clients = self.requests.extract_if(.., |request| is_vain(request));
         let clients = clients.map(|request| request.id).collect();
         let transactions = self.transactions.iter().filter(|waiter| is_vain(waiter));

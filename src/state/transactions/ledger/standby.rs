@@ -10,8 +10,9 @@ use crate::resp::{Args, ArgsBuf, Proto};
 use crate::state::clients::client::Client;
 use crate::state::fields::{join, number, split};
 use crate::state::transactions::note::{Note, Part};
+use crate::state::transactions::packed::Unpacked;
 use crate::store::{DATABASES_MAX, Policy, Store};
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use std::time::Duration;
 
 /// The most runs that a node answers for. A table remembers fewer takeovers.
@@ -80,26 +81,30 @@ fn encode_part(id: u64, commit: &[u8], branch: &Branch) -> Vec<u8> {
     let keys = join(keys.map(|(db, name)| [&[*db][..], &name[..]].concat()));
     let slots = &branch.slots.encode();
     let time = work.now.unwrap_or(0);
-    Note::Part(Part { id, commit, epoch: branch.epoch, slots, time, steps: &steps, keys: &keys })
-        .encode()
+    let (epoch, packed) = (branch.epoch, work.packed.as_deref());
+    Note::Part(Part { id, commit, epoch, slots, time, steps: &steps, keys: &keys, packed }).encode()
 }
 
 fn decode_part(part: Part<'_>, shift_ms: i64, lookup: Lookup) -> Option<Branch> {
-    let Part { commit, epoch, slots, time, steps, keys, .. } = part;
+    let Part { commit, epoch, slots, time, steps, keys, packed, .. } = part;
     let key = |key: &[u8]| Some((database(*key.first()?)?, key[1..].to_vec()));
     let mut work = Work {
         missing: split(keys)?.into_iter().map(key).collect::<Option<_>>()?,
         now: (time != 0).then(|| shifted(time, shift_ms)),
+        keeps_outcome: packed.is_some(),
+        packed: packed.map(Bytes::copy_from_slice),
         ..Work::default()
     };
     split(steps)?.into_iter().try_for_each(|step| decode_step(step, lookup, &mut work))?;
+    let commit = Commit::decode(commit)?;
     Some(Branch {
         client: Client::inner(0),
+        is_shared: commit.number > 0,
         epoch,
         slots: Slots::decode(slots),
         locked_ms: None,
         sealed_ms: None,
-        commit: Some(Commit::decode(commit)?),
+        commit: Some(commit),
         work: Some(Box::new(work)),
         is_applied: false,
     })
@@ -109,6 +114,8 @@ fn decode_part(part: Part<'_>, shift_ms: i64, lookup: Lookup) -> Option<Branch> 
 pub(crate) struct Undecided {
     pub(crate) id: u64,
     pub(crate) is_committed: bool,
+    /// See [`Commit::number`].
+    pub(crate) number: u64,
     /// The time of its commands, and those that are not applied, with their databases.
     pub(crate) now: Option<u64>,
     pub(crate) steps: Vec<(u8, ArgsBuf)>,
@@ -125,16 +132,19 @@ pub(crate) fn undecided<'a>(
     }
     let describe = |(id, branch): (u64, Branch)| {
         let work = branch.work.unwrap_or_default();
-        let steps =
+        let mut steps: Vec<_> =
             work.steps.into_iter().filter_map(|step| Some((step.db, step.request?.1))).collect();
-        Undecided {
+        let unpacked = Unpacked::new(work.packed.as_deref().unwrap_or_default())?;
+        steps.extend(unpacked.commands().map(|(head, args)| (head.db, args.to_owned())));
+        Some(Undecided {
             id,
+            number: branch.commit.as_ref().map_or(0, |it| it.number),
             is_committed: branch.commit.is_some_and(|it| it.is_committed()),
             now: work.now,
             steps,
-        }
+        })
     };
-    Some(ledger.state.into_inner().inherited.into_iter().map(describe).collect())
+    ledger.state.into_inner().inherited.into_iter().map(describe).collect()
 }
 
 impl State {
@@ -229,10 +239,16 @@ impl Ledger {
             state.runs.extend(state.inherited_runs.drain(..).take(RUNS_MAX - 1));
             let now = Some(now_ms());
             for (id, branch) in branches {
-                if !branch.is_applied {
-                    state.locks.holders.add(id, &branch.slots);
+                match branch.commit.as_ref().map_or(0, |it| it.number) {
+                    _ if branch.is_applied => {}
+                    0 => state.locks.holders.add(id, &branch.slots),
+                    number => {
+                        state.locks.share(id, &branch.slots);
+                        state.order.inherit(id, branch.slots.clone(), number);
+                    }
                 }
                 state.branches.insert(id, Branch { locked_ms: now, sealed_ms: now, ..branch });
+                state.follow_commit(id);
             }
         });
         self.begun.notify_one();

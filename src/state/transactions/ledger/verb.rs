@@ -26,6 +26,8 @@ pub(crate) enum Locking {
     Await,
     /// `LOCK`: further ones, if they are free.
     More,
+    /// `SHARE`: as `AWAIT`, but shared locks for a numbered branch.
+    Share,
 }
 
 /// When a node sends the reply to a command of a transaction.
@@ -37,6 +39,20 @@ pub(crate) enum Replying {
     AtCommit,
     /// `APPLY`: never, since the coordinator has computed the reply from its copies.
     Never,
+}
+
+/// The fields of [`Verb::Propose`].
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Proposal<'a> {
+    pub(crate) epoch: Epoch,
+    pub(crate) parties: &'a [u8],
+    /// The branch has begun with [`Locking::Share`].
+    pub(crate) has_begun: bool,
+    /// Some branch of the batch writes. Otherwise no party depends on another.
+    pub(crate) writes: bool,
+    /// The batch has a transaction that a power cut must not tear.
+    pub(crate) needs_sync: bool,
+    pub(crate) packed: &'a [u8],
 }
 
 /// The parameters in the reply to [`Verb::Clock`]. They decide how a node encodes values, and how long those may be.
@@ -67,6 +83,13 @@ pub(crate) enum Verb<'a> {
     Prepare { epoch: Epoch, parties: &'a [u8], needs_room: bool },
     /// Executes the commands and unlocks. The reply has those of the queued ones, up to a size.
     Commit { bytes_max: u64 },
+    /// Prepares a numbered branch with all its commands. The reply is an array with the node's proposal.
+    Propose(Proposal<'a>),
+    /// Commits a numbered branch. The reply is `+WAIT`. When the branch has run, its id is pushed with the reply of
+    /// [`Verb::Commit`].
+    Decide { number: u64, bytes_max: u64 },
+    /// Executes packed reads outside a transaction. The reply has theirs, and then the ages of their keys.
+    Read { bytes_max: u64, packed: &'a [u8] },
     /// Aborts the transaction, or forgets it after all have committed.
     End,
     /// Leaves the outcome to the parties (`cluster/commit.rs`).
@@ -142,6 +165,7 @@ impl<'a> Verb<'a> {
                     Locking::Begin => "BEGIN",
                     Locking::Await => "AWAIT",
                     Locking::More => "LOCK",
+                    Locking::Share => "SHARE",
                 };
                 put(&[name.as_bytes(), one.format(epoch).as_bytes(), slots]);
             }
@@ -175,6 +199,16 @@ impl<'a> Verb<'a> {
                 ]);
             }
             Verb::Commit { bytes_max } => put(&[b"COMMIT", one.format(bytes_max).as_bytes()]),
+            Verb::Propose(Proposal { epoch, parties, has_begun, writes, needs_sync, packed }) => {
+                let flags = [has_begun, writes, needs_sync].map(u8::from);
+                put(&[b"PROPOSE", one.format(epoch).as_bytes(), parties, &flags, packed]);
+            }
+            Verb::Decide { number, bytes_max } => {
+                put(&[b"DECIDE", one.format(number).as_bytes(), other.format(bytes_max).as_bytes()])
+            }
+            Verb::Read { bytes_max, packed } => {
+                put(&[b"READ", one.format(bytes_max).as_bytes(), packed])
+            }
             Verb::End => put(&[b"END"]),
             Verb::Seal => put(&[b"SEAL"]),
             Verb::Block(mode) => put(&[b"BLOCK", &mode.encode()]),
@@ -213,6 +247,17 @@ impl<'a> Verb<'a> {
             (b"BEGIN", 3) => lock(Locking::Begin)?,
             (b"AWAIT", 3) => lock(Locking::Await)?,
             (b"LOCK", 3) => lock(Locking::More)?,
+            (b"SHARE", 3) => lock(Locking::Share)?,
+            (b"PROPOSE", 5) => {
+                let flags = args.at(3).as_array().ok_or(Error::SYNTAX)?;
+                let [has_begun, writes, needs_sync] = flags.map(|flag| flag != 0);
+                let (epoch, parties, packed) = (number(args.at(1))?, args.at(2), args.at(4));
+                Verb::Propose(Proposal { epoch, parties, has_begun, writes, needs_sync, packed })
+            }
+            (b"DECIDE", 3) => {
+                Verb::Decide { number: number(args.at(1))?, bytes_max: number(args.at(2))? }
+            }
+            (b"READ", 3) => Verb::Read { bytes_max: number(args.at(1))?, packed: args.at(2) },
             (b"TRACK", 2 | 3) => Verb::Track { client: number(args.at(1))?, key: args.get(2) },
             (b"TIME", 3) => {
                 Verb::Time { unix_ms: number(args.at(1))?, elapsed_ms: number(args.at(2))? }
@@ -247,12 +292,15 @@ impl<'a> Verb<'a> {
 }
 
 /// Returns whether the reply to a verb need not wait for the node's standby or log. What a transaction reads counts
-/// only with its commit, and a failover aborts every branch that is not prepared.
+/// only with its commit, and a failover aborts every branch that is not prepared. The verbs of numbered branches
+/// and of checked reads decide for themselves.
 pub(crate) fn reveals_nothing(name: &[u8]) -> bool {
     let of_links = matches!(name, b"REGISTER" | b"CONFIRM");
     let of_locks = matches!(name, b"BEGIN" | b"AWAIT" | b"LOCK" | b"END");
     let of_commands = matches!(name, b"QUEUE" | b"RUN" | b"APPLY" | b"TRACK");
-    of_links || of_locks || of_commands || matches!(name, b"TIME" | b"CLOCK" | b"ADVANCE")
+    let of_time = matches!(name, b"TIME" | b"CLOCK" | b"ADVANCE");
+    let of_numbers = matches!(name, b"SHARE" | b"PROPOSE" | b"DECIDE" | b"READ");
+    of_links || of_locks || of_commands || of_time || of_numbers
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use crate::resp::{ArgsBuf, Output, Proto};
 use crate::state::Allowance;
 use crate::store::Read;
 use crate::store::{FillLease, FillStats, Stored};
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -49,6 +50,12 @@ pub(crate) struct Layer {
 #[derive(Default)]
 pub(crate) struct Work {
     pub(crate) steps: Vec<Step>,
+    /// The commands of a numbered branch, which has no steps (`state/transactions/packed.rs`).
+    pub(crate) packed: Option<Bytes>,
+    /// Set if its coordinator waits for the replies to these: the most bytes that those to each member may take.
+    pub(crate) reply_bytes_max: Option<usize>,
+    /// These replies wait until the logs are synced.
+    pub(crate) needs_sync: bool,
     /// Its coordinator may ask a standby for the reply to the commit.
     pub(crate) keeps_outcome: bool,
     /// Its coordinator has read keys, and relies on their values until the commit.

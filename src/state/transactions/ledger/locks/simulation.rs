@@ -2,7 +2,7 @@
 //! `coordinator/transaction/txn.rs`. Those that finish start again until all have finished once, so starvation shows, too.
 //! `LARDER_LOCKS_COUNT` sets the number of schedules, and `LARDER_TEST_SEED` the first seed.
 
-use super::{Locks, Slots, Woken};
+use super::{Locks, Manner, Slots, Woken};
 use fastrand::Rng;
 
 const NODES: usize = 3;
@@ -108,7 +108,7 @@ impl World {
         if more == Slots::NONE {
             return Ok(false);
         }
-        match self.nodes[node].lock((id as u64, &one.held[node]), &more, waits, self.now_ms) {
+        match self.nodes[node].lock((id as u64, &one.held[node]), &more, Manner { is_shared: false, waits }, self.now_ms) {
             true => self.grant(id, node, &more)?,
             false if waits => one.is_waiting = true,
             false => self.retry(id),
