@@ -180,7 +180,8 @@ impl Commit {
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (epoch, rest) = bytes.split_first_chunk()?;
         let (&flags, rest) = rest.split_first()?;
-        let (number, rest) = if flags & 2 != 0 { rest.split_first_chunk()? } else { (&[0; 8], rest) };
+        let (number, rest) =
+            if flags & 2 != 0 { rest.split_first_chunk()? } else { (&[0; 8], rest) };
         let (count, rest) = rest.split_first_chunk()?;
         let (others, lost) =
             rest.split_at_checked(u32::from_le_bytes(*count) as usize * Party::BYTES)?;

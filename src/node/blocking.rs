@@ -558,7 +558,8 @@ impl Waiting {
         let stand_in = self.stand_in.get_or_init(|| Client::stand_in(&ticket.bell()));
         let (found, args) = (command_of(&self.blocked), request.args());
         let mut turn = self.turn.take().map(|turn| *turn);
-        let passage = ledger.pass(stand_in, locked::slots_of(found, args), &self.node.server.config);
+        let passage =
+            ledger.pass(stand_in, locked::slots_of(found, args), &self.node.server.config);
         let waits = passage.and_then(|passage| {
             if passage == SlotAccess::Locked {
                 return Ok(true);

@@ -431,7 +431,10 @@ impl Service for Local {
         };
         let is_script = found.row.run.runs.is_some();
         let index = if let Place::Local(index) = place { Some(index) } else { None };
-        if held.sole.is_none() && found.row.route != Route::Local && self.awaits_confirmation(call, index) {
+        if held.sole.is_none()
+            && found.row.route != Route::Local
+            && self.awaits_confirmation(call, index)
+        {
             return Outcome::Wait;
         }
         if let Place::Local(index) = place

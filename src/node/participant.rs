@@ -97,7 +97,8 @@ impl Node {
                 let Ok(mut keyspace) = self.store.request(commands.shards, 0, call.now) else {
                     return false;
                 };
-                cold::must_all_wait(&self.node, call, &mut keyspace, commands.requests()) == Ok(true)
+                cold::must_all_wait(&self.node, call, &mut keyspace, commands.requests())
+                    == Ok(true)
             });
         }
         let Some((db, command)) = Verb::command_in(args) else { return false };

@@ -53,7 +53,8 @@ pub(super) fn execute(node: &NodeHandle, call: &mut Call<'_>, queue: &Queue) -> 
         return call.reject_request(server.scripts.running.busy().aborting_exec());
     };
     if node.ledger.is_in_use() {
-        let (slots, uses) = (|| slots_of(queue, watching.as_deref()), uses_of(node, queue, watching.as_deref()));
+        let (slots, uses) =
+            (|| slots_of(queue, watching.as_deref()), uses_of(node, queue, watching.as_deref()));
         match locked::must_wait(node, call, slots, (uses, || false)) {
             Ok(false) => {}
             Ok(true) => {

@@ -2,5 +2,5 @@
 
 pub(super) mod atomicity;
 pub(crate) mod ledger;
-pub(crate) mod packed;
 pub(super) mod note;
+pub(crate) mod packed;

@@ -130,7 +130,9 @@ fn a_job_never_arrives_before_its_data() {
         scope.spawn(|| {
             for _ in 0..count / KEYS {
                 let values = pipeline(&mut reader, &for_each(KEYS, "GET ready@;GET data@;"));
-                assert!(values.as_chunks().0.iter().all(|[ready, data]| round(ready) <= round(data)));
+                assert!(
+                    values.as_chunks().0.iter().all(|[ready, data]| round(ready) <= round(data))
+                );
             }
         });
         for _ in 0..count {
@@ -154,7 +156,12 @@ fn reads_of_several_nodes_need_no_transaction() {
     let numbers = |values: &[Value]| Vec::from_iter(values.iter().map(Value::text));
     let expected = Vec::from_iter((0..400).map(|at| at.to_string()));
     let reads: [&dyn Fn(&mut Conn); 4] = [
-        &|conn| assert_eq!(numbers(conn.cmd(&format!("MGET{}", for_each(400, " s@"))).items()), expected),
+        &|conn| {
+            assert_eq!(
+                numbers(conn.cmd(&format!("MGET{}", for_each(400, " s@"))).items()),
+                expected
+            )
+        },
         &|conn| assert_eq!(conn.cmd(&format!("EXISTS{}", for_each(400, " s@ x@"))).int(), 400),
         &|conn| assert_eq!(numbers(&pipeline(conn, &for_each(400, "GET s@;"))), expected),
         &|conn| {
@@ -163,7 +170,8 @@ fn reads_of_several_nodes_need_no_transaction() {
         },
     ];
     for read in reads {
-        let counts = |conn: &mut Conn| ["transaction_batches", "checked_reads"].map(|it| counter(conn, it));
+        let counts =
+            |conn: &mut Conn| ["transaction_batches", "checked_reads"].map(|it| counter(conn, it));
         // At first, the keys have just changed.
         wait_for("a read without a transaction", || {
             let [batches, checked] = counts(&mut conn);
@@ -188,7 +196,9 @@ fn each_read_counts_once() {
     });
     assert!(counter(&mut reader, "repeated_reads") > 0);
     let info = reader.cmd("INFO everything").text();
-    for line in [format!("keyspace_hits:{}\r", 200 * KEYS), format!("cmdstat_get:calls={},", 200 * KEYS)] {
+    for line in
+        [format!("keyspace_hits:{}\r", 200 * KEYS), format!("cmdstat_get:calls={},", 200 * KEYS)]
+    {
         assert!(info.contains(&line), "no {line} in {info}");
     }
 }
@@ -202,7 +212,10 @@ fn a_tracking_client_is_told_of_all_keys_of_its_pipelines() {
     let mget = format!("MGET{};", for_each(KEYS, " k@"));
     for reads in [for_each(KEYS, "GET k@;"), for_each(KEYS, "SET own@ v;GET own@;GET k@;"), mget] {
         let replies = pipeline(&mut cached, &reads);
-        assert!(!replies.iter().any(|it| matches!(it, Value::Push(_) | Value::Error(_))), "{replies:?}");
+        assert!(
+            !replies.iter().any(|it| matches!(it, Value::Push(_) | Value::Error(_))),
+            "{replies:?}"
+        );
         pipeline(&mut writer, &for_each(KEYS, "SET k@ v;"));
         let mut stale = Vec::new();
         while stale.len() < KEYS {
@@ -217,7 +230,7 @@ fn a_tracking_client_is_told_of_all_keys_of_its_pipelines() {
 #[test]
 fn a_full_cache_refuses_only_what_needs_room() {
     let site = Site::new();
-    let servers = site.three("--maxmemory 30mb --maxmemory-policy noeviction");
+    let servers = site.three("--maxmemory 30mb --maxmemory-policy noeviction --compression no");
     let (mut conn, value) = (servers[0].conn(), "v".repeat(20_000));
     let is_refused = |reply: &Value| matches!(reply, Value::Error(text) if text.starts_with("OOM"));
     let mut stored = 0;

@@ -48,7 +48,8 @@ impl Attempt {
         }
 
         let may_return = cx.session.execution.trial == Trial::Running && !fence.has_all();
-        if !may_return && !cx.server.node()?.ledger.is_in_use() && exclude_transactions(cx).is_ok() {
+        if !may_return && !cx.server.node()?.ledger.is_in_use() && exclude_transactions(cx).is_ok()
+        {
             return None;
         }
         let (log, used) = Default::default();
@@ -82,7 +83,13 @@ impl Attempt {
         Ok(true)
     }
 
-    fn use_key(&mut self, cx: &Context<'_, '_>, fence: &Fence, row: &Command, key: &[u8]) -> Result<(), Obstacle> {
+    fn use_key(
+        &mut self,
+        cx: &Context<'_, '_>,
+        fence: &Fence,
+        row: &Command,
+        key: &[u8],
+    ) -> Result<(), Obstacle> {
         let hashed = cx.keyspace.store().zip(cx.keyspace.hash(key));
         let slot = hashed.map_or_else(|| slot_of(key), |(store, hash)| store.slot(hash, key));
         if !fence.slots().has(slot) {
@@ -94,7 +101,10 @@ impl Attempt {
             if node.ledger.is_locked(slot) {
                 return Err(Obstacle::Locked(Slots::These(std::mem::take(&mut self.used))));
             }
-            check_marks(cx, &Uses::Keys(hashed.iter().map(|it| (it.1, row.has_effects())).collect()))?;
+            check_marks(
+                cx,
+                &Uses::Keys(hashed.iter().map(|it| (it.1, row.has_effects())).collect()),
+            )?;
         }
         Ok(())
     }
@@ -143,7 +153,8 @@ impl Attempt {
         drop(self.tentative);
         cx.ready.clear();
         if matches!(obstacle, Obstacle::Marked) {
-            (cx.session.execution.repeats_script, cx.session.execution.has_met_marks) = (true, true);
+            (cx.session.execution.repeats_script, cx.session.execution.has_met_marks) =
+                (true, true);
             return UNDONE;
         }
         let (Obstacle::Locked(slots), Some(node)) = (obstacle, cx.server.node()) else {

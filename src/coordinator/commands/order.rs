@@ -30,7 +30,8 @@ impl Coordinator {
             return true;
         }
         let for_nodes = requests.flatten().filter(|(found, _)| is_for_nodes(found));
-        let shared = for_nodes.take_while(|&(found, args)| may_share(found) && !may_block(found, args));
+        let shared =
+            for_nodes.take_while(|&(found, args)| may_share(found) && !may_block(found, args));
         let routes = self.router.routes();
         let mut nodes = named_slots(shared).map(|slot| routes.primary(slot));
         nodes.next().is_some_and(|first| nodes.any(|node| node != first))
@@ -57,7 +58,8 @@ impl Coordinator {
             return false;
         }
         // An import sends each key's commands in order, and nobody else may write meanwhile.
-        let is_ordered = |found: Found| found.row.route != Route::Local && !found.row.has(flag::OF_LARDER);
+        let is_ordered =
+            |found: Found| found.row.route != Route::Local && !found.row.has(flag::OF_LARDER);
         let mut requests = requests.filter(|&(found, _)| is_ordered(found)).peekable();
         if requests.peek().is_none() || call.server.atomicity() != Atomicity::Strict {
             return true;
@@ -71,8 +73,9 @@ impl Coordinator {
             is_one_node &= found.row.route == Route::Channel || !found.row.keys.is_none();
             for slot in named_slots(std::iter::once((found, args))) {
                 let before = last.replace(slot);
-                is_one_node &=
-                    before.is_none_or(|before| node_of(slot).is_some_and(|it| Some(it) == node_of(before)));
+                is_one_node &= before.is_none_or(|before| {
+                    node_of(slot).is_some_and(|it| Some(it) == node_of(before))
+                });
             }
         }
         if is_first || is_one_node {

@@ -47,11 +47,13 @@ impl Coordinator {
             return Way::Locked;
         }
         // A node cannot attribute the calls of a script to its client's own link.
-        let is_tracked = |caching: &Caching| caching.remembers() || caching.follower.prefixes.is_some();
+        let is_tracked =
+            |caching: &Caching| caching.remembers() || caching.follower.prefixes.is_some();
         let way = |(found, args): (Found, Args<'_>)| {
             let row = found.row;
             let is_on_one_node = || {
-                row.keys.first(args).is_some() && matches!(self.router.only_node(found, args), Ok(Some(_)))
+                row.keys.first(args).is_some()
+                    && matches!(self.router.only_node(found, args), Ok(Some(_)))
             };
             let is_independent = match (row.run.runs, row.route) {
                 (Some(runs), _) => {
@@ -77,7 +79,9 @@ impl Coordinator {
     /// one client.
     pub(super) fn may_queue(&self, call: &Call<'_>, found: Found, args: Args<'_>) -> bool {
         let way = || self.way_of(call, std::iter::once((found, args)), args.payload_len());
-        may_share(found) && !may_block(found, args) && (call.session.caching.is_none() || way() != Way::Locked)
+        may_share(found)
+            && !may_block(found, args)
+            && (call.session.caching.is_none() || way() != Way::Locked)
     }
 
     /// Returns whether an EXEC may share a batch.

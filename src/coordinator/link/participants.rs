@@ -174,7 +174,8 @@ impl Line {
         if let Some(pushed) = reply.strip_prefix(b">1\r\n").or(reply.strip_prefix(b">2\r\n")) {
             // The id may be followed by the reply to a commit.
             let (id, rest) = pushed.split_at(first_line(pushed).map_or(0, |(_, end)| end));
-            let awaited = int(id).and_then(|id| self.waiting.borrow_mut().remove(&id.unsigned_abs()));
+            let awaited =
+                int(id).and_then(|id| self.waiting.borrow_mut().remove(&id.unsigned_abs()));
             if let Some((inbox, place)) = awaited {
                 inbox.fill(place, refusal(rest).map_or_else(|| Ok(reply.slice_ref(rest)), Err));
             }

@@ -318,7 +318,9 @@ impl Transaction {
             let reply = match origin {
                 Origin::Known(reply) => Ok(reply.clone()),
                 Origin::Local => here.execute(number, found),
-                Origin::Node(source) => Ok(replies.element(source).unwrap_or_else(|it| it.encode())),
+                Origin::Node(source) => {
+                    Ok(replies.element(source).unwrap_or_else(|it| it.encode()))
+                }
                 Origin::Nodes { sources, join, own } => {
                     let own = if *own { here.execute(number, found) } else { Ok(Bytes::new()) };
                     own.map(|own| {

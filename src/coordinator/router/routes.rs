@@ -139,7 +139,8 @@ impl Routes {
                         None => of(class),
                     });
                 let blocked = BlockedLink::new(control.clone());
-                let [parts, checked_reads] = [(); 2].map(|()| ParticipantLink::new(control.clone()));
+                let [parts, checked_reads] =
+                    [(); 2].map(|()| ParticipantLink::new(control.clone()));
                 Links {
                     local: control.local(),
                     fast,

@@ -127,10 +127,14 @@ impl Sets {
 impl State {
     /// Takes the members that may start now, and need no exclusive locks.
     fn take_unlocked(&mut self) -> Vec<Batch> {
-        self.connections.values_mut().for_each(|it| it.way = (it.running == 0).then_some(Way::Checked));
+        self.connections
+            .values_mut()
+            .for_each(|it| it.way = (it.running == 0).then_some(Way::Checked));
         let mut is_any_ready = false;
         for member in &self.waiting {
-            if let Some(Connection { way: way @ Some(_), .. }) = self.connections.get_mut(&member.client.id) {
+            if let Some(Connection { way: way @ Some(_), .. }) =
+                self.connections.get_mut(&member.client.id)
+            {
                 *way = (*way).max(Some(member.way)).filter(|_| !member.has_unread_replies());
                 is_any_ready = true;
             }
@@ -147,7 +151,8 @@ impl State {
                 self.waiting.push_back(member);
                 continue;
             };
-            let fitting = connection.batch.filter(|_| connection.running > 0).or(open[way as usize]);
+            let fitting =
+                connection.batch.filter(|_| connection.running > 0).or(open[way as usize]);
             let at = match fitting.filter(|&at| batches[at].has_room_for(&member)) {
                 Some(at) => at,
                 None if connection.running > 0 => {

@@ -139,7 +139,8 @@ struct Participant {
 impl Participant {
     /// Connects to a node, unless the worker has a connection.
     async fn new(router: &Router, (node, epoch): (NodeId, u64)) -> Result<Self, Halt> {
-        let (link, table) = (router.routes().participant_link(node)?, router.routes().shared_table());
+        let (link, table) =
+            (router.routes().participant_link(node)?, router.routes().shared_table());
         let mut nodes = (0..table.nodes().len()).map(|at| table.node(at));
         let member = nodes.find(|it| it.id == Some(node)).ok_or(Halt::Again)?.number;
         let line = link.line(epoch).await?;
@@ -702,7 +703,8 @@ impl Attempt {
 
     /// Waits until the parties, or their standbys, have decided a commit that not all have confirmed.
     async fn learn_outcome(&self) -> Result<Vec<Bytes>, Halt> {
-        let (asks, is_first_member) = (self.router.server().hides_failovers(), self.shares.len() == 1);
+        let (asks, is_first_member) =
+            (self.router.server().hides_failovers(), self.shares.len() == 1);
         if !asks && is_first_member {
             return Err(Halt::InDoubt);
         } else if !asks {

@@ -119,7 +119,9 @@ impl Run {
         let is_numbered = self.batch.way == Way::Numbered;
         let mut txn = match is_numbered {
             true => Txn::new(&router, None),
-            false => Txn::new(first.own.as_ref().unwrap_or(&router), router.scheduler.contested.get()),
+            false => {
+                Txn::new(first.own.as_ref().unwrap_or(&router), router.scheduler.contested.get())
+            }
         };
         if first.is_overdue {
             txn.wait_no_longer();
@@ -294,25 +296,31 @@ impl Run {
         }
     }
 
-    fn answer_member(&self, member: Member, answer: Answer, replies: &mut NodeReplies, now: Timestamp) {
-            self.router.scheduler.finish(&member, false);
-            match (member.recipient, answer) {
-                (Recipient::Client(caller), Answer::Request(step)) => {
-                    caller.answer(&step.origin.reply(step.proto, replies), now);
-                }
-                (Recipient::Client(caller), Answer::Exec(steps)) => {
-                    let table = self.router.routes().shared_table();
-                    caller.answer_exec(Transaction::committed(steps, table), replies, now);
-                }
-                (Recipient::Task(single), answer) => {
-                    let steps = match answer {
-                        Answer::Request(step) => vec![step],
-                        Answer::Exec(steps) => steps,
-                    };
-                    let committed = Committed { steps, replies: std::mem::take(replies) };
-                    drop(single.result.send(Ok(Some(committed))));
-                }
+    fn answer_member(
+        &self,
+        member: Member,
+        answer: Answer,
+        replies: &mut NodeReplies,
+        now: Timestamp,
+    ) {
+        self.router.scheduler.finish(&member, false);
+        match (member.recipient, answer) {
+            (Recipient::Client(caller), Answer::Request(step)) => {
+                caller.answer(&step.origin.reply(step.proto, replies), now);
             }
+            (Recipient::Client(caller), Answer::Exec(steps)) => {
+                let table = self.router.routes().shared_table();
+                caller.answer_exec(Transaction::committed(steps, table), replies, now);
+            }
+            (Recipient::Task(single), answer) => {
+                let steps = match answer {
+                    Answer::Request(step) => vec![step],
+                    Answer::Exec(steps) => steps,
+                };
+                let committed = Committed { steps, replies: std::mem::take(replies) };
+                drop(single.result.send(Ok(Some(committed))));
+            }
+        }
     }
 }
 

@@ -45,7 +45,8 @@ impl<'a> Commands<'a> {
             }
             match found.is_single_key {
                 true => keys.push((store.hash(args.at(1)), writes)),
-                false => keys.extend(row.keys.positions(args).map(|at| (store.hash(args.at(at)), writes))),
+                false => keys
+                    .extend(row.keys.positions(args).map(|at| (store.hash(args.at(at)), writes))),
             }
             keys[first..].iter().for_each(|&(hash, _)| shards.add_key(hash));
             if row.lock.is_whole() {
@@ -175,7 +176,9 @@ impl<'a> Executor<'a> {
             let make_room = || command::make_room(server, keyspace, found.row, args);
             match server.timed(Event::EvictionCycle, make_room) {
                 // The branch must not unlock its shards to evict from those that other workers hold.
-                Err(store::Error::OutOfMemory) if keyspace.has_skipped => keyspace.admits_all = true,
+                Err(store::Error::OutOfMemory) if keyspace.has_skipped => {
+                    keyspace.admits_all = true
+                }
                 Err(error) if head.is_alone => return Err(error.into()),
                 _ => {}
             }
@@ -185,7 +188,11 @@ impl<'a> Executor<'a> {
     }
 }
 
-fn run(cx: &mut Context<'_, '_>, command: &Command<'_>, reply: &mut Reply<'_>) -> Result<(), Error> {
+fn run(
+    cx: &mut Context<'_, '_>,
+    command: &Command<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
     let &Command { head, found, args, .. } = command;
     let reader = head.is_tracked.then(|| Tracking::number(head.tracker));
     let actor = Actor { db: head.db, is_quiet: head.is_quiet, writer: head.tracker, reader };

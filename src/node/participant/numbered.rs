@@ -123,7 +123,9 @@ pub(super) fn run_due(node: &NodeHandle, stats: &WorkerStats, session: &mut Sess
         match unpacked.as_ref().and_then(|it| Commands::new(&node.store, it).ok()) {
             Some(commands) => run(node, stats, session, due, &commands),
             None => {
-                tracing::error!("an inherited part of a batch has a command that this release lacks");
+                tracing::error!(
+                    "an inherited part of a batch has a command that this release lacks"
+                );
                 node.ledger.applied(due.id);
             }
         }
@@ -151,7 +153,8 @@ fn run(
     let reply = &mut Reply::new(&mut output, Proto::Resp2);
     reply.array(commands.all.len());
     let mut outcome = server.waiters.delegated.noted(id).map(|_| Outcome::new(reply.out));
-    let mut executor = Executor::new(store, stats, work.reply_bytes_max.unwrap_or(UNREAD_BYTES_MAX));
+    let mut executor =
+        Executor::new(store, stats, work.reply_bytes_max.unwrap_or(UNREAD_BYTES_MAX));
     let has_lease = || server.member().is_some_and(|cluster| cluster.has_lease());
     for (position, command) in commands.all.iter().enumerate() {
         commands.prefetch(position, cx.keyspace);

@@ -102,6 +102,10 @@ impl Node {
         blocking::finish(node, &mut cx);
         // The slots may have another primary, so what was read may be stale.
         let after = fences.current();
-        if after.holds(now_ms()) && after.slots() == before.slots() { Ok(()) } else { Err(NO_LEASE) }
+        if after.holds(now_ms()) && after.slots() == before.slots() {
+            Ok(())
+        } else {
+            Err(NO_LEASE)
+        }
     }
 }

@@ -157,7 +157,8 @@ impl<S: Service> Connection<S> {
         };
         match queue {
             Some(queue) if row.route == Route::Transaction => {
-                let is_plain = |found: Found| has_only_keys(found) || found.row.route == Route::Channel;
+                let is_plain =
+                    |found: Found| has_only_keys(found) || found.row.route == Route::Channel;
                 match queued(queue).all(|(found, _)| is_plain(found)) {
                     true => slots_of(&mut queued(queue)),
                     false => Order::Waits,
@@ -247,8 +248,8 @@ impl<S: Service> Connection<S> {
     #[cold]
     pub(super) fn park_waiting(&mut self, request: &Request) -> bool {
         let session = &self.session;
-        let may_park = session.is_internal()
-            && session.gate().is_some_and(|gate| gate.takes_late_replies());
+        let may_park =
+            session.is_internal() && session.gate().is_some_and(|gate| gate.takes_late_replies());
         let Some(found) = request.found.filter(|_| may_park) else { return false };
         let due = match &self.wait {
             Wait::Disk(need) if let DiskNeed::Values(store, due) = &**need => {

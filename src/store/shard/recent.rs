@@ -39,7 +39,11 @@ impl Recent {
     fn changed(&self, hash: u64) -> Instant {
         let cell = &self.cells[hash as usize % CELLS];
         self.began
-            + Duration::from_nanos(if cell.hash == hash { cell.changed } else { cell.others_changed })
+            + Duration::from_nanos(if cell.hash == hash {
+                cell.changed
+            } else {
+                cell.others_changed
+            })
     }
 }
 
@@ -78,7 +82,8 @@ mod tests {
 
     #[test]
     fn one_change_makes_no_other_key_look_younger_and_none_is_forgotten() {
-        let (mut recent, [one, other, third]) = (Recent::new(), [1, 2, 3].map(|n| n * CELLS as u64));
+        let (mut recent, [one, other, third]) =
+            (Recent::new(), [1, 2, 3].map(|n| n * CELLS as u64));
         let before = Instant::now();
         recent.note(one);
         recent.note(one);

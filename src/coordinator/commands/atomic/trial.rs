@@ -164,7 +164,9 @@ impl Coordinator {
         let routing = &mut call.session.routing;
         routing.in_flight = match routing.in_flight {
             _ if !is_plain => InFlight::Scripts,
-            ordered @ InFlight::AtNodeOf(_) if call.server.atomicity() == Atomicity::Strict => ordered,
+            ordered @ InFlight::AtNodeOf(_) if call.server.atomicity() == Atomicity::Strict => {
+                ordered
+            }
             _ => InFlight::Anywhere,
         };
         routing.scripts = routing.scripts.wrapping_add(1);

@@ -12,7 +12,10 @@ use crate::state::transactions::packed::Packer;
 
 impl Attempt {
     /// After a conflict, waits for shared locks on these slots.
-    pub(crate) async fn begin_numbered(&mut self, slots: impl FnOnce() -> Slots) -> Result<(), Halt> {
+    pub(crate) async fn begin_numbered(
+        &mut self,
+        slots: impl FnOnce() -> Slots,
+    ) -> Result<(), Halt> {
         let slots = if self.conflicts() > 0 { slots() } else { Slots::NONE };
         self.await_locks(&slots, Locking::Share).await
     }

@@ -43,13 +43,16 @@ impl Packed {
             return Ok(packed);
         }
         try_join_all(packed.unlinked.iter().map(|(own, node)| identify_link(own, *node))).await?;
-        Some(Packed::as_linked(router, members)?).filter(|it| it.unlinked.is_empty()).ok_or(Halt::Again)
+        Some(Packed::as_linked(router, members)?)
+            .filter(|it| it.unlinked.is_empty())
+            .ok_or(Halt::Again)
     }
 
     fn as_linked(router: &Router, members: &[Member]) -> Result<Self, Halt> {
         let table = router.routes().shared_table();
         let branches = table.nodes().iter().map(|_| Packer::default()).collect();
-        let (answers, (scripts, unlinked)) = (Vec::with_capacity(members.len()), Default::default());
+        let (answers, (scripts, unlinked)) =
+            (Vec::with_capacity(members.len()), Default::default());
         let mut packed = Packed { table, branches, answers, scripts, unlinked };
         for (position, member) in (0..).zip(members) {
             let mut step = |(found, args)| {
@@ -58,7 +61,9 @@ impl Packed {
             };
             let answer = match &member.work {
                 Work::Request(found, request) => Answer::Request(step((*found, request.args()))?),
-                Work::Exec(_) => Answer::Exec(member.requests().map(step).collect::<Result<_, _>>()?),
+                Work::Exec(_) => {
+                    Answer::Exec(member.requests().map(step).collect::<Result<_, _>>()?)
+                }
             };
             packed.answers.push(answer);
         }
@@ -75,13 +80,16 @@ impl Packed {
     ) -> Result<Origin, Halt> {
         let is_alone = matches!(of.1.work, Work::Request(..));
         let node = match found.row.route {
-            _ if found.is_single_key => Some(router.node_of(&router.routes(), slot_of(args.at(1)))?),
+            _ if found.is_single_key => {
+                Some(router.node_of(&router.routes(), slot_of(args.at(1)))?)
+            }
             Route::Split(_) | Route::Channel => None,
             // The keys may be on several nodes by now.
             _ => Some(router.only_node(found, args)?.ok_or(Halt::Again)?),
         };
         if let Some(node) = node {
-            let script = found.row.run.runs.map(|runs| self.script(router, (node, of.1), runs, args));
+            let script =
+                found.row.run.runs.map(|runs| self.script(router, (node, of.1), runs, args));
             let script = script.transpose()?.flatten();
             let args = script.as_ref().map_or(args, ArgsBuf::args);
             let source = self.put(router, of, (node, found, is_alone), |out| args.encode_into(out));

@@ -47,18 +47,25 @@ impl Run {
 
     async fn ask_nodes(&self) -> Result<Replies, Halt> {
         let (router, rules) = (&self.router, Rules::generation());
-        let Packed { table, branches, answers, .. } = Packed::new(router, &self.batch.members).await?;
+        let Packed { table, branches, answers, .. } =
+            Packed::new(router, &self.batch.members).await?;
         let mut lines = Vec::with_capacity(branches.len());
         for (node, branch) in branches.iter().enumerate() {
             let id = table.node(node).id.filter(|_| branch.count > 0);
             let link = id.map(|id| router.routes().reading_link(id)).transpose()?;
-            lines.push(if let Some(link) = link { Some(link.line(table.epoch()).await?) } else { None });
+            lines.push(if let Some(link) = link {
+                Some(link.line(table.epoch()).await?)
+            } else {
+                None
+            });
         }
         let (inbox, sent) = (Inbox::new(), Timestamp::now());
         let bytes_max = reply_bytes_max(router.server());
         for (line, branch) in lines.iter().zip(&branches) {
             match line {
-                Some(line) => line.send(&inbox, Verb::Read { bytes_max, packed: &branch.bytes }, b"", true),
+                Some(line) => {
+                    line.send(&inbox, Verb::Read { bytes_max, packed: &branch.bytes }, b"", true)
+                }
                 None => inbox.put(Bytes::new()),
             }
         }
@@ -66,17 +73,23 @@ impl Run {
         if colocation::hold().is_some() || rules != Rules::generation() {
             return Err(Halt::Again);
         }
-        Ok(Replies { answers, of_nodes, elapsed_us: Timestamp::now().ns_since(sent).div_ceil(1000) })
+        Ok(Replies {
+            answers,
+            of_nodes,
+            elapsed_us: Timestamp::now().ns_since(sent).div_ceil(1000),
+        })
     }
 
     fn check(&mut self, Replies { answers, mut of_nodes, elapsed_us }: Replies) {
         let ages: Vec<Bytes> = of_nodes.last_elements().collect();
         let ages: Vec<&[[u8; 4]]> =
             ages.iter().map(|it| text(it).unwrap_or_default().as_chunks().0).collect();
-        let age_of = |it: &Source| ages[it.part].get(it.element).map_or(0, |&it| u32::from_le_bytes(it));
+        let age_of =
+            |it: &Source| ages[it.part].get(it.element).map_or(0, |&it| u32::from_le_bytes(it));
         let (least_us, now) = (elapsed_us + elapsed_us / DRIFT_PART, Timestamp::now());
         let (mut stopped, mut answered, mut repeated) = (Vec::new(), 0, 0);
-        for (mut member, answer) in std::mem::take(&mut self.batch.members).into_iter().zip(answers) {
+        for (mut member, answer) in std::mem::take(&mut self.batch.members).into_iter().zip(answers)
+        {
             let ages = || answer.steps().iter().flat_map(|it| it.origin.sources()).map(age_of);
             let is_read = ages().all(|age| age != UNREAD);
             let is_current = ages().all(|age| u64::from(age) > least_us);

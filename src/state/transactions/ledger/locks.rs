@@ -201,9 +201,7 @@ impl Locks {
             false => !waits && other.woken_ms.is_none() && now_ms < other.since_ms + OVERTAKEN_MS,
         };
         let is_ahead = |other: &Waiter| {
-            !may_overtake(other)
-                && other.slots.overlaps(slots)
-                && !other.slots.overlaps(held)
+            !may_overtake(other) && other.slots.overlaps(slots) && !other.slots.overlaps(held)
         };
         let is_free = self.bars == 0
             && self.holders.find(slots, |holder| holder != id).is_none()

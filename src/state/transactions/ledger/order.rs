@@ -121,7 +121,9 @@ struct Branch {
 enum Turn {
     /// It comes when the arrivals up to this position are over.
     After(u64),
-    Due { since_ms: u64 },
+    Due {
+        since_ms: u64,
+    },
     Running,
 }
 
@@ -179,9 +181,7 @@ impl Order {
     /// Returns the position of the last arrival that is in the way of a key, which may be over.
     fn last_at(&self, hash: u64, writes: bool) -> u64 {
         let mark = self.marks.get(&hash).copied().unwrap_or_default();
-        let covers = |position: &&u64| {
-            matches!(&self.arrival(**position).uses, Uses::Slots(slots) if slots.has(slot_in(hash)))
-        };
+        let covers = |position: &&u64| matches!(&self.arrival(**position).uses, Uses::Slots(slots) if slots.has(slot_in(hash)));
         let wide = self.wide.iter().rfind(covers).copied().unwrap_or(0);
         wide.max(if writes { mark.used } else { mark.written })
     }
@@ -190,7 +190,9 @@ impl Order {
     pub(super) fn obstacle(&self, uses: &Uses) -> Option<u64> {
         let last = match uses {
             _ if !holds(Rule::Marks) => 0,
-            Uses::Keys(keys) => keys.iter().map(|&(hash, writes)| self.last_at(hash, writes)).max()?,
+            Uses::Keys(keys) => {
+                keys.iter().map(|&(hash, writes)| self.last_at(hash, writes)).max()?
+            }
             Uses::Slots(_) if self.marks.is_empty() && self.wide.is_empty() => 0,
             Uses::Slots(_) => self.passed + self.arrivals.len() as u64,
         };
@@ -203,7 +205,13 @@ impl Order {
     }
 
     /// Adds a branch, and returns its proposal. `None` refuses it.
-    pub(super) fn propose(&mut self, id: u64, uses: Uses, parties: u64, now_ms: u64) -> Option<u64> {
+    pub(super) fn propose(
+        &mut self,
+        id: u64,
+        uses: Uses,
+        parties: u64,
+        now_ms: u64,
+    ) -> Option<u64> {
         let is_obstacle = |it: &Branch| {
             it.parties != parties && holds(Rule::SameParties)
                 || !it.is_committed && now_ms >= it.since_ms + UNDECIDED_MS && holds(Rule::Stall)

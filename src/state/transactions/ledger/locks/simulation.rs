@@ -108,7 +108,12 @@ impl World {
         if more == Slots::NONE {
             return Ok(false);
         }
-        match self.nodes[node].lock((id as u64, &one.held[node]), &more, Manner { is_shared: false, waits }, self.now_ms) {
+        match self.nodes[node].lock(
+            (id as u64, &one.held[node]),
+            &more,
+            Manner { is_shared: false, waits },
+            self.now_ms,
+        ) {
             true => self.grant(id, node, &more)?,
             false if waits => one.is_waiting = true,
             false => self.retry(id),

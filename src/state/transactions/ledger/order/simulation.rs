@@ -34,9 +34,18 @@ struct Request {
 enum Message {
     Plain,
     Read,
-    Propose { id: u64, parties: u64, run: u64 },
-    Decide { id: u64, number: u64 },
-    Abort { id: u64 },
+    Propose {
+        id: u64,
+        parties: u64,
+        run: u64,
+    },
+    Decide {
+        id: u64,
+        number: u64,
+    },
+    Abort {
+        id: u64,
+    },
     /// With the age of the keys after a read, or the proposal. `None` is a refusal.
     Reply(Option<u64>),
 }
@@ -93,12 +102,16 @@ impl World {
 
     /// Returns the requests of a client with each of their keys at a node.
     fn share(&self, requests: &[usize], node: usize) -> Vec<(usize, usize)> {
-        let all = requests.iter().flat_map(|&at| self.requests[at].keys.iter().map(move |&key| (at, key)));
+        let all = requests
+            .iter()
+            .flat_map(|&at| self.requests[at].keys.iter().map(move |&key| (at, key)));
         all.filter(|&(_, key)| node_of(key) == node).collect()
     }
 
     fn uses(&self, share: &[(usize, usize)]) -> Uses {
-        Uses::Keys(share.iter().map(|&(at, key)| (hash_of(key), self.requests[at].writes)).collect())
+        Uses::Keys(
+            share.iter().map(|&(at, key)| (hash_of(key), self.requests[at].writes)).collect(),
+        )
     }
 
     fn execute(&mut self, share: &[(usize, usize)]) {
@@ -116,12 +129,16 @@ impl World {
         let (writes, one_node) = (self.random.bool(), self.random.usize(..2 * NODES));
         self.clients[client].group.clear();
         for _ in 0..self.random.usize(1..=2) {
-            let mut keys = Vec::from_iter((0..self.random.usize(1..=2)).map(|_| match self.random.usize(..KEYS) {
-                key if one_node < NODES => key / NODES * NODES + one_node,
-                key => key,
-            }));
+            let mut keys =
+                Vec::from_iter((0..self.random.usize(1..=2)).map(
+                    |_| match self.random.usize(..KEYS) {
+                        key if one_node < NODES => key / NODES * NODES + one_node,
+                        key => key,
+                    },
+                ));
             keys.dedup();
-            let (writes, began, seen) = (writes && self.random.u8(..4) > 0, self.now, BTreeMap::new());
+            let (writes, began, seen) =
+                (writes && self.random.u8(..4) > 0, self.now, BTreeMap::new());
             self.requests.push(Request { keys, writes, began, ended: u64::MAX, seen, follows });
             follows = Some(self.requests.len() - 1);
             self.clients[client].group.extend(follows);
@@ -135,10 +152,18 @@ impl World {
     }
 
     fn needed(&self, client: usize) -> Vec<usize> {
-        (0..NODES).filter(|&node| !self.share(&self.clients[client].group, node).is_empty()).collect()
+        (0..NODES)
+            .filter(|&node| !self.share(&self.clients[client].group, node).is_empty())
+            .collect()
     }
 
-    fn ask(&mut self, client: usize, nodes: Vec<usize>, phase: Phase, message: impl Fn(usize) -> Message) {
+    fn ask(
+        &mut self,
+        client: usize,
+        nodes: Vec<usize>,
+        phase: Phase,
+        message: impl Fn(usize) -> Message,
+    ) {
         nodes.iter().for_each(|&node| self.send((client, node, true), message(node)));
         let it = &mut self.clients[client];
         (it.nodes, it.phase, it.sent, it.replies) = (nodes, phase, self.now, Vec::new());
@@ -156,7 +181,11 @@ impl World {
         self.batches += 1;
         let id = self.batches;
         self.clients[client].batch = id;
-        self.ask(client, nodes, Phase::Proposing, |node| Message::Propose { id, parties, run: runs[node] });
+        self.ask(client, nodes, Phase::Proposing, |node| Message::Propose {
+            id,
+            parties,
+            run: runs[node],
+        });
     }
 
     fn reply(&mut self, client: usize, reply: Option<u64>) {
@@ -167,17 +196,22 @@ impl World {
         }
         let (id, nodes, elapsed) = (it.batch, it.nodes.clone(), self.now - it.sent);
         let all: Option<Vec<u64>> = it.replies.iter().copied().collect();
-        let is_current = |ages: &[u64]| ages.iter().all(|&age| age > elapsed || !holds(Rule::Validate));
+        let is_current =
+            |ages: &[u64]| ages.iter().all(|&age| age > elapsed || !holds(Rule::Validate));
         match (&it.phase, all) {
             (Phase::Proposing, Some(all)) if self.random.u8(..20) > 0 => {
                 let number = all.into_iter().max().unwrap();
                 self.ask(client, nodes, Phase::Ending, |_| Message::Decide { id, number });
             }
             (Phase::Proposing, _) => {
-                nodes.iter().for_each(|&node| self.send((client, node, true), Message::Abort { id }));
+                nodes
+                    .iter()
+                    .for_each(|&node| self.send((client, node, true), Message::Abort { id }));
                 self.propose(client);
             }
-            (Phase::Checking, ages) if !ages.as_deref().is_some_and(is_current) => self.propose(client),
+            (Phase::Checking, ages) if !ages.as_deref().is_some_and(is_current) => {
+                self.propose(client)
+            }
             _ => {
                 it.phase = Phase::Idle;
                 it.group.iter().for_each(|&at| self.requests[at].ended = self.now);
@@ -192,14 +226,20 @@ impl World {
             Message::Plain => _ = self.nodes[node].plain.insert(client, (0, None)),
             Message::Read => {
                 self.execute(&share);
-                let is_changing = share.iter().any(|it| self.nodes[node].order.is_changing(hash_of(it.1)));
-                let age = share.iter().map(|it| self.now - self.keys[it.1].1).min().filter(|_| !is_changing);
+                let is_changing =
+                    share.iter().any(|it| self.nodes[node].order.is_changing(hash_of(it.1)));
+                let age = share
+                    .iter()
+                    .map(|it| self.now - self.keys[it.1].1)
+                    .min()
+                    .filter(|_| !is_changing);
                 self.send((client, node, false), Message::Reply(age));
             }
             Message::Propose { id, parties, run } => {
                 let (uses, it) = (self.uses(&share), &mut self.nodes[node]);
                 // No time passes for the rules that only limit waiting.
-                let number = (run == it.run).then(|| it.order.propose(id, uses, parties, 0)).flatten();
+                let number =
+                    (run == it.run).then(|| it.order.propose(id, uses, parties, 0)).flatten();
                 it.branches.extend(number.map(|number| (id, (client, number, false))));
                 self.send((client, node, false), Message::Reply(number));
             }
@@ -265,11 +305,15 @@ impl World {
         let mut random = fastrand::Rng::with_seed(seed);
         let nodes = [(); NODES].map(|()| Node { run: random.u64(..), ..Node::default() });
         let (clients, links, requests, keys) = Default::default();
-        let mut world = World { random, now: 1000, nodes, clients, links, requests, keys, batches: 0 };
-        while world.requests.len() < REQUESTS || world.clients.iter().any(|it| it.phase != Phase::Idle) {
+        let mut world =
+            World { random, now: 1000, nodes, clients, links, requests, keys, batches: 0 };
+        while world.requests.len() < REQUESTS
+            || world.clients.iter().any(|it| it.phase != Phase::Idle)
+        {
             world.now += 1;
             assert!(world.now < 1_000_000, "seed {seed} is stuck");
-            let is_due = |queue: &VecDeque<(u64, _)>| queue.front().is_some_and(|it| it.0 <= world.now);
+            let is_due =
+                |queue: &VecDeque<(u64, _)>| queue.front().is_some_and(|it| it.0 <= world.now);
             let due = Vec::from_iter(world.links.iter().filter(|it| is_due(it.1)).map(|it| *it.0));
             let (client, node) = (world.random.usize(..CLIENTS), world.random.usize(..NODES));
             match (world.random.u16(..2000), world.random.choice(due)) {
@@ -297,7 +341,11 @@ impl World {
             for (&key, &seen) in &request.seen {
                 let writes = &self.keys[key].0;
                 earlier[at].extend(writes[..seen].last());
-                writes.get(seen).filter(|&&next| next != at).into_iter().for_each(|&next| earlier[next].push(at));
+                writes
+                    .get(seen)
+                    .filter(|&&next| next != at)
+                    .into_iter()
+                    .for_each(|&next| earlier[next].push(at));
             }
         }
         let mut is_placed = vec![false; all.len()];
@@ -324,7 +372,10 @@ fn each_rule_prevents_a_wrong_history() {
     use Rule::{AllNodes, Fifo, InOrder, Marks, SameParties, Unmarked, Validate};
     for rule in [InOrder, AllNodes, SameParties, Marks, Fifo, Validate, Unmarked] {
         TAKEN_OUT.set(Some(rule));
-        assert!((0..20 * SEEDS).any(|seed| !World::run(seed).is_serializable()), "{rule:?} is not needed");
+        assert!(
+            (0..20 * SEEDS).any(|seed| !World::run(seed).is_serializable()),
+            "{rule:?} is not needed"
+        );
     }
 }
 
