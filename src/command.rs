@@ -56,6 +56,7 @@ pub(crate) use admin::saving::can_save;
 pub(crate) use admin::slowlog::wanted as slowlog_wanted;
 #[cfg(test)]
 pub(crate) use admin::voters::voter_order;
+pub(crate) use clients::{NO_SUCH_CLIENT, names_one_client};
 pub(crate) use cluster::{is_used_as_replica, slot_is_moving};
 pub(crate) use columns::{Across, Action, Outage, Runner, SearchCommand};
 pub(crate) use connection::names_user;
@@ -84,7 +85,7 @@ pub(crate) use scripting::scripts::{
 };
 pub(crate) use sentinel::{SWITCH_MASTER, announce_masters};
 pub use table::COMMANDS;
-pub(crate) use tracking::watch_link;
+pub(crate) use tracking::{redirect_target, watch_link};
 pub(crate) use transactions::NO_PARTS;
 pub(crate) use types::elements::scan_cursor;
 pub(crate) use types::sort::lookup as sort_lookup;

@@ -84,6 +84,9 @@ fn start(options: &Options, plan: &Plan) -> Result<Vec<Running>> {
     }
     let stored = directory::open(options, plan)?;
     let process = Process::new(plan.preset == Preset::Server, plan.has_optional_ports);
+    if plan.is_cluster {
+        process.randomize_client_ids();
+    }
     process.set_alone(stored.is_alone && plan.join.is_empty());
     let mut starter = Starter::new(options, plan, &stored, Arc::new(process));
     for member in &plan.members {

@@ -306,7 +306,7 @@ impl Group {
 pub enum Route {
     /// Executes it itself.
     Local,
-    /// Executes it itself. With the word `CLUSTER`, the other coordinators execute it, too, and it merges the replies.
+    /// Executes it itself. The other coordinators of its cluster execute it, too, and it merges the replies.
     Coordinators(Merge),
     /// Executes it itself if it is the leader of its cluster. Otherwise passes it on to the leader.
     Leader,

@@ -50,7 +50,7 @@ pub(crate) use clients::session::routing::InFlight;
 pub(crate) use clients::session::watching::Watching;
 pub(crate) use clients::session::{ReplyMode, Session};
 pub(crate) use clients::tracking::INVALIDATIONS;
-pub(crate) use clients::tracking::{Caching, CachingMode, Follower, Tracking};
+pub(crate) use clients::tracking::{Caching, CachingMode, Follower, Tracking, invalidate_request};
 pub(crate) use completions::AWAITS_LEASE;
 pub(crate) use durability::log::{Log, LogFailure, LogStatus};
 pub(crate) use durability::saves::{AtStop, SaveStatus, Saved};
@@ -65,6 +65,7 @@ pub(crate) use process::{NODE_CLIENTS_MIN, Process};
 
 use crate::cluster::ClusterHandle;
 use crate::config::{Config, Setting};
+use crate::feature::Feature;
 use crate::resp::Args;
 use crate::script::Scripts;
 use crate::spec::Entry;
@@ -481,7 +482,9 @@ impl Server {
     /// Keeps keys from expiring during a pause, unless the clients of other servers go on using them.
     fn pause_stores(&self) {
         self.node().inspect(|node| node.intake.pause_store(&self.pause));
-        if self.process.is_alone() || !self.pause.is_known() {
+        let reaches_all =
+            self.process.is_alone() || self.metadata.supports(Feature::ClusterWideCommands);
+        if reaches_all || !self.pause.is_known() {
             for node in self.own_primaries().iter().filter_map(|it| it.node()) {
                 node.intake.pause_store(&self.pause);
             }

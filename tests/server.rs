@@ -5,6 +5,7 @@ mod addresses;
 mod advice;
 mod alone;
 mod aware;
+mod clients;
 mod clocks;
 mod crashes;
 mod databases;

@@ -165,6 +165,15 @@ pub(super) fn reply(
 pub(super) const NO_PEERS: Error =
     Error::new("ERR CLUSTER is for coordinators of a cluster with a cluster key, outside of MULTI");
 
+pub(crate) const NO_SUCH_CLIENT: Error = Error::new("ERR No such client");
+
+/// Returns whether a request is a CLIENT KILL or CLIENT UNBLOCK that names a client by its id or address.
+pub(crate) fn names_one_client(args: Args<'_>) -> bool {
+    let names = |at| args.is(at, "ID") || args.is(at, "ADDR");
+    args.is(1, "UNBLOCK")
+        || args.is(1, "KILL") && (args.len() == 3 || (2..args.len()).step_by(2).any(names))
+}
+
 /// The client types of CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, PartialEq)]
 enum Type {
@@ -208,11 +217,7 @@ pub(super) fn list(
         return Err(Error::SYNTAX);
     }
     let mut text = String::new();
-    for client in cx.server.clients.alive() {
-        // This connection belongs to another coordinator, which sends the request for a client of its own.
-        if cx.session.is_internal() && client.id == cx.session.client.id {
-            continue;
-        }
+    for client in cx.server.listed_clients() {
         if of_type.is_none_or(|of_type| of_type.is_of(&client))
             && user.as_ref().is_none_or(|user| *user == client.user_name())
             && ids.as_ref().is_none_or(|ids| ids.contains(&(client.id as i64)))
@@ -258,9 +263,9 @@ pub(super) fn kill(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     if args.len() == 3 {
-        let mut clients = cx.server.clients.alive().into_iter();
+        let mut clients = cx.server.listed_clients().into_iter();
         let Some(client) = clients.find(|client| client.addr.as_bytes() == args.at(2)) else {
-            return Err(Error::new("ERR No such client"));
+            return Err(NO_SUCH_CLIENT);
         };
         close(cx, &client);
         reply.ok();
@@ -306,7 +311,7 @@ pub(super) fn kill(
         cx.session.exposure.bits |= Exposure::READS;
     }
     let mut killed = 0;
-    for client in cx.server.clients.alive() {
+    for client in cx.server.listed_clients() {
         let me = client.id == cx.session.client.id;
         if !(me && skip_me) && filters.hold(&client, cx.now()) {
             close(cx, &client);

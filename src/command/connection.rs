@@ -70,8 +70,8 @@ pub(super) fn reset(
     Ok(())
 }
 
-/// A coordinator shows the commands of its own clients, with `CLUSTER` those of all coordinators' clients
-/// (`coordinator/commands/peers.rs`); each node shows those that it receives.
+/// A coordinator shows the commands of all coordinators' clients
+/// (`coordinator/commands/monitors.rs`); each node shows those that it receives.
 pub(super) fn monitor(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,

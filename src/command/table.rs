@@ -166,7 +166,7 @@ const fn of_search(about: About, runner: Runner) -> Command {
     command
 }
 
-/// Returns a command about the clients of a server, or of all coordinators.
+/// Returns a command about the clients of all coordinators.
 const fn of_clients(about: About, group: Group, merge: Merge, handler: Handler) -> Command {
     row(about, group, Keys::NONE, Route::Coordinators(merge), Lock::None, handler)
 }
@@ -566,18 +566,18 @@ pub static COMMANDS: &[Command] = &[
         help(Group::Connection),
         local(("id", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "5.0.0", "", "Returns the id of the connection."), Group::Connection, clients::id).in_outage(Outage::Works),
         local(("info", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME | ANY_OUTPUT, "6.2.0", "", "Describes the connection."), Group::Connection, clients::info),
-        of_clients(("kill", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "2.4.0", "ip:port | [CLUSTER] [ID client-id | TYPE <NORMAL | MASTER | REPLICA | PUBSUB> | USER username | ADDR ip:port | LADDR ip:port | SKIPME yes/no | MAXAGE seconds ...]", "Closes connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Sum, clients::kill),
-        of_clients(("list", -2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.4.0", "[CLUSTER] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER username]", "Lists the connections; with CLUSTER those of all coordinators."), Group::Connection, Merge::Texts, clients::list),
+        of_clients(("kill", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "2.4.0", "ip:port | [CLUSTER] [ID client-id | TYPE <NORMAL | MASTER | REPLICA | PUBSUB> | USER username | ADDR ip:port | LADDR ip:port | SKIPME yes/no | MAXAGE seconds ...]", "Closes connections, on all servers."), Group::Connection, Merge::Sum, clients::kill),
+        of_clients(("list", -2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME | ANY_OUTPUT, "2.4.0", "[CLUSTER] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]] [USER username]", "Lists the connections of all servers; with CLUSTER, each with its server."), Group::Connection, Merge::Texts, clients::list),
         local(("no-evict", 3, ADMIN | CONNECTION | NO_SCRIPT | ANYTIME, "7.0.0", "ON | OFF", "Keeps the connection from being closed by maxmemory-clients."), Group::Connection, clients::no_evict),
         local(("no-touch", 3, CONNECTION | BRIEF | NO_SCRIPT | SHARED | ANYTIME, "7.2.0", "ON | OFF", "Keeps the commands of the connection from counting as uses of their keys."), Group::Connection, clients::no_touch),
-        local(("pause", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "3.0.0", "timeout [WRITE | ALL]", "Suspends the requests of all clients, or only writes, for a number of milliseconds."), Group::Connection, clients::pause),
+        of_clients(("pause", -3, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "3.0.0", "timeout [WRITE | ALL]", "Suspends the requests of all clients, or only writes, for a number of milliseconds."), Group::Connection, Merge::AllOk, clients::pause),
         local(("reply", 3, CONNECTION | BRIEF | UNMUTED | NO_SCRIPT | ANYTIME, "3.2.0", "ON | OFF | SKIP", "Turns the replies of the connection on or off."), Group::Connection, clients::reply),
         local(("setinfo", 4, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "7.2.0", "LIB-NAME libname | LIB-VER libver", "Names the client library."), Group::Connection, clients::setinfo).in_outage(Outage::Works),
         local(("setname", 3, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.6.9", "connection-name", "Names the connection."), Group::Connection, clients::setname).in_outage(Outage::Works),
         row(("tracking", -3, CONNECTION | NO_SCRIPT | ANYTIME, "6.0.0", "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]", "Enables invalidation messages for keys that the connection has read, or that have given prefixes."), Group::Connection, Keys::NONE, Route::Track, Lock::None, tracking::tracking),
         local(("trackinginfo", 2, CONNECTION | BRIEF | NO_SCRIPT | ANYTIME, "6.2.0", "", "Returns the tracking options of the connection."), Group::Connection, tracking::trackinginfo),
-        local(("unblock", -3, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME, "5.0.0", "client-id [TIMEOUT | ERROR]", "Unblocks a client that is blocked on a key."), Group::Connection, clients::unblock),
-        local(("unpause", 2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "6.2.0", "", "Ends what CLIENT PAUSE began."), Group::Connection, clients::unpause),
+        of_clients(("unblock", -3, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME, "5.0.0", "client-id [TIMEOUT | ERROR]", "Unblocks a client that is blocked on a key."), Group::Connection, Merge::Sum, clients::unblock),
+        of_clients(("unpause", 2, ADMIN | CONNECTION | DANGEROUS | NO_SCRIPT | ANYTIME, "6.2.0", "", "Ends what CLIENT PAUSE began."), Group::Connection, Merge::AllOk, clients::unpause),
     ])),
     local(("echo", 2, SESSION | ANYTIME | ANY_NODE, "1.0.0", "message", "Returns its argument."), Group::Connection, connection::echo),
     followed(local(("hello", -1, SESSION | NO_AUTH | BARRIER | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "6.0.0", "[protover [AUTH username password] [SETNAME clientname]]", "Chooses the protocol version; authenticates."), Group::Connection, connection::hello), connection::follow_hello),
@@ -666,7 +666,7 @@ pub static COMMANDS: &[Command] = &[
     local(("sync", 1, ADMIN | READS_ALL | NO_ASYNC_LOADING | NO_MULTI | NO_SCRIPT, "1.0.0", "", "Sends all keys as an RDB file, for `redis-cli --rdb`. Refuses replicas."), Group::Server, export::refuse).run_by(Runner::Export),
     local(("psync", -3, ADMIN | READS_ALL | NO_ASYNC_LOADING | NO_MULTI | NO_SCRIPT, "2.8.0", "replicationid offset", "Refuses a replica, since changes are not sent."), Group::Server, export::refuse),
     local(("replconf", -1, ADMIN | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "3.0.0", "[option value [option value ...]]", "Sets options for SYNC."), Group::Server, export::replconf),
-    of_clients(("monitor", -1, ADMIN | READS_ALL | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of all clients of this server as they are executed; with CLUSTER those of all coordinators' clients."), Group::Server, Merge::Own, connection::monitor),
+    of_clients(("monitor", -1, ADMIN | READS_ALL | NO_SCRIPT | ANYTIME, "1.0.0", "[CLUSTER]", "Streams the commands of the clients of all servers as they are executed."), Group::Server, Merge::Own, connection::monitor),
     local(("replicaof", 3, ADMIN | NO_ASYNC_LOADING | NO_SCRIPT | STALE, "5.0.0", "NO ONE", "Confirms that the server is a master. Following another server is refused."), Group::Server, replicas::replicaof),
     local(("slaveof", 3, ADMIN | NO_ASYNC_LOADING | NO_SCRIPT | STALE, "1.0.0", "NO ONE", "The old name of REPLICAOF."), Group::Server, replicas::replicaof),
     local(("role", 1, FAST | ACL_ADMIN | NO_SCRIPT | ANYTIME, "2.8.12", "", "Returns the replication role: a master with its standby, or a standby with its primary."), Group::Server, replicas::role).in_outage(Outage::Works),
@@ -783,6 +783,7 @@ pub static COMMANDS: &[Command] = &[
         local(("fits", -4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "parameter value [parameter value ...]", "Fails if the keys of this node would not fit under these settings. Coordinators send it before a CONFIG SET."), Group::Server, config::fits),
         local(("import", -4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "first last [first last ...]", "Prepares this node to receive the keys of slots that it will own next; TRYAGAIN until it is ready."), Group::Cluster, import::begin),
         local(("imported", -5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "epoch first last [first last ...]", "Reports that all keys of slots have been copied: those that the previous primary had when the table of this epoch took the slots from it."), Group::Cluster, import::end),
+        local(("invalidate", -3, ADMIN | NO_MULTI | NO_SCRIPT | ALLOW_BUSY | ANYTIME, "7.4.0", "client-id [ALL | KEYS key [key ...]]", "Passes an invalidation to a client of this coordinator that a client of another one redirects to."), Group::Cluster, tracking::invalidate),
         local(("journal", -5, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "version shift records [COMPRESSED|NOEVICT]", "Applies keys and changes that another node copies here before this node owns their slots."), Group::Cluster, |cx, args, reply| import::journal(&INDEX, cx, args, reply)),
         row(("intake", -4, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "token <BEGIN lease-ms time | RENEW time | FLUSH | FLUSHED | END>", "Makes an importer the only writer of all nodes, and suspends eviction and expiry, while it renews its lease."), Group::Server, Keys::NONE, Route::AllNodes(Merge::Concat), Lock::None, intake::intake),
         local(("keys", 4, ADMIN | NO_MULTI | NO_SCRIPT | LOCKING, "7.4.0", "database copies", "Stores strings that another node copies here before this node owns their slots."), Group::Cluster, import::keys),

@@ -1,9 +1,10 @@
 //! CLIENT TRACKING and related commands: clients that cache what they read are notified when it changes.
 
+use super::clients::NO_SUCH_CLIENT;
 use super::options::int;
 use super::row::Context;
-use crate::resp::{Args, Error, Reply};
-use crate::state::{Caching, CachingMode, Follower, Server, Session};
+use crate::resp::{Args, Error, Reply, parse_int};
+use crate::state::{Caching, CachingMode, Client, Follower, Server, Session};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -11,7 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 /// The options of CLIENT TRACKING.
 #[derive(Default)]
 struct Options {
-    redirect: i64,
+    redirect: Option<Arc<Client>>,
+    is_remote: bool,
     broadcast: bool,
     opt_in: bool,
     opt_out: bool,
@@ -26,12 +28,16 @@ impl Options {
             let value = args.get(at + 1);
             match value {
                 Some(id) if args.is(at, "REDIRECT") => {
-                    if options.redirect != 0 {
+                    if options.redirect.is_some() {
                         let text = "ERR A client can only redirect to a single other client";
                         return Err(Error::new(text));
                     }
-                    options.redirect = int(id)?;
-                    if cx.server.clients.find(options.redirect as u64).is_none() {
+                    let id = int(id)? as u64;
+                    let own = cx.server.clients.find(id);
+                    options.is_remote = own.is_none();
+                    options.redirect =
+                        own.or_else(|| cx.server.tracking.remote().get(&id).cloned());
+                    if options.redirect.is_none() {
                         let text = "ERR The client ID you want redirect to does not exist";
                         return Err(Error::new(text));
                     }
@@ -153,7 +159,8 @@ pub(super) fn tracking(
         });
         let follower = Follower {
             client: cx.session.client.clone(),
-            redirect: cx.server.clients.find(options.redirect as u64),
+            redirect: options.redirect,
+            is_remote: options.is_remote,
             skips_own: options.skips_own,
             prefixes,
             takes_pushes: cx.session.is_link(),
@@ -173,6 +180,36 @@ pub(super) fn tracking(
         return Err(Error::SYNTAX);
     }
     reply.ok();
+    Ok(())
+}
+
+/// Returns the id that a CLIENT TRACKING names with `REDIRECT`.
+pub(crate) fn redirect_target(args: Args<'_>) -> Option<u64> {
+    let mut at = 3;
+    while at < args.len() && !args.is(at, "REDIRECT") {
+        at += 1 + usize::from(args.is(at, "PREFIX"));
+    }
+    parse_int(args.get(at + 1)?)?.try_into().ok()
+}
+
+/// `LARDER INVALIDATE id [ALL | KEYS key ...]`. Replies 1 to a notification, and OK if it only had to find the client.
+pub(super) fn invalidate(
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    if !cx.session.is_internal() {
+        return Err(Error::new("ERR LARDER INVALIDATE is for the coordinators of this cluster"));
+    }
+    let client = cx.server.clients.find(int(args.at(2))? as u64);
+    let client = client.filter(|it| cx.server.is_listed(it)).ok_or(NO_SUCH_CLIENT)?;
+    if args.len() == 3 {
+        reply.ok();
+        return Ok(());
+    }
+    let keys = args.is(3, "KEYS").then(|| Vec::from_iter(args.from(4)));
+    client.push_invalidation(keys.as_deref(), false, true);
+    reply.int(1);
     Ok(())
 }
 

@@ -3,15 +3,18 @@
 
 mod atomic;
 pub(super) mod blocking;
+mod clients;
 mod exec;
 mod export;
 mod flushing;
 mod killing;
 mod leaving;
 mod lookups;
+mod monitors;
 mod order;
 mod peers;
 mod queueing;
+mod redirects;
 mod replicas;
 mod scanning;
 mod searching;
@@ -347,7 +350,8 @@ impl Coordinator {
             Route::Track => self.track(call, found, args),
             Route::Subscribe => self.subscribe(call, found, args),
             Route::Unsubscribe => self.update_subscriptions(call, found, args),
-            Route::Coordinators(merge) => self.ask_peers(call, found, args, merge),
+            Route::Coordinators(Merge::Own) => self.monitor(call, found, args),
+            Route::Coordinators(_) => self.execute_for_all_clients(call, found, args),
             Route::AllNodes(Merge::AnyOk) => self.kill_script(call, found, args),
             Route::Leader => self.ask_leader(call, found, args),
             Route::Local if found.runner == Runner::Export => {

@@ -161,10 +161,11 @@ fn clients_section(server: &Server, out: &mut String) -> Written {
     let max = server.config.number_of(Setting::Maxclients);
     let (query, output) = buffers(server)
         .fold((0, 0), |most, (query, output)| (query.max(most.0), output.max(most.1)));
-    writeln!(out, "connected_clients:{}\r\ncluster_connections:0\r", server.clients.len())?;
+    let mut clients = server.clients.all();
+    let peers = clients.extract_if(.., |client| server.is_from_peer(client)).count();
+    writeln!(out, "connected_clients:{}\r\ncluster_connections:{peers}\r", clients.len())?;
     writeln!(out, "maxclients:{max}\r\nclient_recent_max_input_buffer:{query}\r")?;
     writeln!(out, "client_recent_max_output_buffer:{output}\r")?;
-    let clients = server.clients.all();
     let count =
         |is_one: fn(&Client) -> bool| clients.iter().filter(|client| is_one(client)).count();
     let (blocked, tracking) = (count(Client::is_blocked), server.tracking.counts().0);

@@ -3,6 +3,7 @@
 //! A server that is full must still admit coordinators and other members: a link serves many clients, and a node even
 //! subscribes at itself. They use the port for clients, so a *surplus* connection is refused only once it turns out not
 //! to begin with their login. Those for a single client are refused when they name their link (`state/leases.rs`).
+//! In protected mode, a coordinator treats connections from other machines as surplus, so that other coordinators get in.
 
 use super::descriptors::Purpose;
 use super::handle::{Arrival, WorkerHandle};
@@ -52,6 +53,12 @@ impl Newcomer {
                 || server.process.coordinator().is_some_and(|it| is_protected(&it)))
     }
 
+    /// Returns whether protected mode refuses it unless it begins with the login of a member. A node of a cluster admits
+    /// it, and refuses its requests instead.
+    fn is_denied(&self, server: &Server) -> bool {
+        self.is_foreign(server) && server.member().is_none()
+    }
+
     /// Waits for its first bytes, and returns whether they are the login of a member, which is sent in one piece.
     async fn begins_login(&self) -> bool {
         let socket = self.stream.socket();
@@ -82,6 +89,9 @@ impl Newcomer {
     }
 
     fn refuse_as_surplus(self, server: &Server) {
+        if self.is_denied(server) {
+            return self.refuse(&DENIED);
+        }
         server.stats.rejected_connections.fetch_add(1, Relaxed);
         self.refuse(&TOO_MANY_CLIENTS);
     }
@@ -102,15 +112,17 @@ pub(super) fn admit(
     handles: &Arc<[WorkerHandle]>,
     newcomer: Newcomer,
 ) -> Option<Arrival> {
-    // Coordinators of the cluster on other machines must be able to log in.
-    if newcomer.is_foreign(server) && server.member().is_none() {
-        newcomer.refuse(&DENIED);
-        return None;
-    }
-    if !is_at_maxclients(server) && Purpose::Client.may_keep(newcomer.stream.descriptor()) {
+    let is_denied = newcomer.is_denied(server);
+    if !is_denied
+        && !is_at_maxclients(server)
+        && Purpose::Client.may_keep(newcomer.stream.descriptor())
+    {
         return Some(newcomer.register(server).1);
     }
-    let has_peers = server.role == Role::Node || server.cluster_handle().is_some();
+    let has_peers = match is_denied {
+        true => server.cluster_handle().is_some() && !server.process.is_alone(),
+        false => server.role == Role::Node || server.cluster_handle().is_some(),
+    };
     match newcomer.ip.filter(|_| has_peers).and_then(|ip| SURPLUS.admit(ip, Purpose::Member)) {
         Some(place) => {
             timers::spawn(admit_surplus(server.clone(), handles.clone(), newcomer, place))

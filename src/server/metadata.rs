@@ -38,7 +38,7 @@ fn works_without_keys(found: Found) -> bool {
     let row = found.row;
     matches!(found.outage, Outage::WorksWithoutKeys | Outage::WorksUntilGranted)
         || row.route == Route::Leader
-        || row.route == Route::Local
+        || matches!(row.route, Route::Local | Route::Coordinators(_))
             && row.flags & (flag::LOADING | flag::OPERATES) != 0
             && !row.has(flag::READS_ALL)
 }

@@ -11,6 +11,7 @@ pub(super) mod pause;
 pub(super) mod session;
 pub(super) mod tracking;
 
+use super::Server;
 use crate::resp::Error;
 use claims::Claims;
 use client::Client;
@@ -66,12 +67,6 @@ impl Clients {
     /// Returns all connections, oldest first.
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {
         self.map().values().cloned().collect()
-    }
-
-    /// Returns the connections that commands may see: not those that were killed, but which their workers have not
-    /// closed yet.
-    pub(crate) fn alive(&self) -> Vec<Arc<Client>> {
-        self.map().values().filter(|client| !client.is_killed()).cloned().collect()
     }
 
     /// Returns the next `most` connections after one with this id, oldest first.
@@ -153,9 +148,27 @@ impl Clients {
     }
 }
 
+impl Server {
+    /// Returns whether a connection is one that another member has opened to this coordinator.
+    pub(crate) fn is_from_peer(&self, client: &Client) -> bool {
+        self.store.is_none() && client.connection_state.is_coordinator()
+    }
+
+    /// Returns whether the CLIENT commands see a connection. They do not see one that was killed, but which its worker has
+    /// not closed yet.
+    pub(crate) fn is_listed(&self, client: &Client) -> bool {
+        !client.is_killed() && !self.is_from_peer(client)
+    }
+
+    /// Returns the connections that the CLIENT commands see, oldest first.
+    pub(crate) fn listed_clients(&self) -> Vec<Arc<Client>> {
+        self.clients.map().values().filter(|client| self.is_listed(client)).cloned().collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::{Role, Server, Session};
+    use super::super::{Role, Session};
     use super::memory::STEP as MEMORY_STEP;
     use super::*;
     use crate::config::Config;

@@ -65,6 +65,14 @@ impl<M> Process<M> {
         self.is_server
     }
 
+    /// Makes the ids of clients differ from those of other processes, and of earlier runs. A client may connect before its
+    /// server has met any other, so the ids cannot be agreed on: they count from a random number. Two processes that each
+    /// accept a million connections share an id with a probability of one in two billion. The ids stay below 2^53, which
+    /// JavaScript can still represent.
+    pub(crate) fn randomize_client_ids(&self) {
+        self.last_client_id.store(fastrand::u64(..1 << 52), SeqCst);
+    }
+
     pub(crate) fn add(&self, member: &Arc<M>) {
         self.members.lock().push(Arc::downgrade(member));
     }

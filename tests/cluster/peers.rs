@@ -58,10 +58,10 @@ fn lists_and_closes_clients_of_all_coordinators() {
     let of = |name: &str| lines.iter().find(|line| field(line, "name") == name).unwrap();
     assert!(is_of(of("asks"), authority) && is_of(of("one"), &follower.server), "{lines:#?}");
     // The connection between the coordinators is not listed as a client.
-    assert!(!lines.iter().any(|line| line.contains("name=larder-coordinator")), "{lines:#?}");
+    assert!(!lines.iter().any(|line| line.contains("user=larder-coordinator")), "{lines:#?}");
     let own = list(&mut conn, "CLIENT LIST");
     assert!(own.iter().all(|line| !line.contains(" coordinator=")), "{own:#?}");
-    assert!(own.iter().all(|line| field(line, "name") != "one"), "{own:#?}");
+    assert!(own.iter().any(|line| field(line, "name") == "one"), "{own:#?}");
     // The same through the other coordinator, and with RESP3.
     two.cmd("HELLO 3");
     assert_eq!(list(&mut two, "client list cluster type normal").len(), lines.len());
@@ -80,9 +80,6 @@ fn lists_and_closes_clients_of_all_coordinators() {
     ] {
         assert_eq!(conn.cmd(line), Value::Error(error.to_owned()), "{line}");
     }
-    // Clients of different coordinators may have the same id.
-    let refused = conn.cmd("CLIENT KILL CLUSTER TYPE normal ID 1").text();
-    assert!(refused.contains("ADDR"), "{refused}");
 
     let addr = field(&listeners[0], "addr");
     assert_eq!(conn.cmd(&format!("CLIENT KILL CLUSTER ADDR {addr}")), Value::Int(1));
@@ -183,7 +180,6 @@ fn monitors_clients_of_all_coordinators() {
     here.cmd("ECHO unseen");
     assert_eq!(monitor.cmd("PING").text(), "PONG");
     wait_for("the others are not asked any more", || {
-        let lines = list(&mut client, "CLIENT LIST");
-        !lines.iter().any(|line| field(line, "name") == "larder-coordinator")
+        client.cmd("INFO clients").text().contains("cluster_connections:0")
     });
 }

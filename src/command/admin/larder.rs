@@ -183,10 +183,6 @@ pub(crate) fn prove(
     };
     if cx.server.cluster_handle().is_some() {
         cx.session.log_in_internal(cx.server);
-        if cx.server.role == Role::Coordinator {
-            // The client is another coordinator. CLIENT LIST shows it among the clients.
-            cx.session.client.set_name("larder-coordinator".to_owned());
-        }
     } else {
         cx.session.log_in(cx.server, &user);
         cx.session.introduce(&coordinator);

@@ -2,7 +2,7 @@
 //! own part of the queue. The connection retries it until there is a reply, and executes nothing else meanwhile.
 
 use super::unlocked::stages::{Executed, Stages};
-use super::{subscribing, watching};
+use super::{clients, subscribing, watching};
 use crate::cluster::slot_of;
 use crate::command::{Found, Route, Runs, queued};
 use crate::coordinator::Coordinator;
@@ -215,10 +215,14 @@ impl Coordinator {
             Ok(replies) => transaction.merge_parsed(&replies, here),
             Err(error) => BytesMut::from(error).into(),
         };
-        if !subscriptions.is_empty() {
+        if !subscriptions.is_empty() || clients::concerns_others(call, queue) {
             let mut caller = Caller::reserve(call, exec_id(), reply.len(), false);
             caller.started = since;
-            return self.answer_confirmed(call, caller, subscriptions, reply.take(), false);
+            let reply = clients::complete_exec(call, queue, reply.take());
+            if subscriptions.is_empty() {
+                return clients::answer_later(caller, reply);
+            }
+            return self.answer_confirmed(call, caller, subscriptions, reply, false);
         }
         count(call.stats, exec_id(), now.ns_since(since), reply.front());
         reply.share();

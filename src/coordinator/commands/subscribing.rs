@@ -53,7 +53,7 @@ impl Coordinator {
         };
         let caller = Caller::reserve(call, found.id, args.payload_len(), false);
         let ends = found.row.route == Route::Unsubscribe;
-        self.answer_confirmed(call, caller, subscriptions, reply, ends)
+        self.answer_confirmed(call, caller, subscriptions, async { reply }, ends)
     }
 
     /// Sends a reply when the nodes are up to date about these subscriptions. With `ends`, the messages that have
@@ -63,12 +63,13 @@ impl Coordinator {
         call: &Call<'_>,
         caller: Caller,
         subscriptions: Vec<Subscription>,
-        reply: Bytes,
+        reply: impl Future<Output = Bytes> + 'static,
         ends: bool,
     ) -> Outcome {
         let (server, client) = (self.router.server().clone(), call.session.client.clone());
         let confirmed = server.relayed.outbox.confirmed(subscriptions.clone());
         spawn_local(async move {
+            let reply = reply.await;
             let is_confirmed = confirmed.await.is_ok();
             server.relayed.dismiss(&subscriptions, client.id);
             if client.is_killed() {

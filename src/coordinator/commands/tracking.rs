@@ -45,6 +45,9 @@ impl Coordinator {
         if call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
         }
+        if let Some(outcome) = self.find_targets(call, std::iter::once((found, args))) {
+            return outcome;
+        }
         let mut reply = match self.run_here(call, found, args) {
             Ok(reply) => reply,
             Err(error) => return call.refuse(error),
@@ -237,6 +240,9 @@ impl Coordinator {
     pub(super) fn exec_tracked(&self, call: &mut Call<'_>, queue: &Queue, turns: bool) -> Outcome {
         if turns && call.replies.borrow().waiting() > 0 {
             return Outcome::Wait;
+        }
+        if turns && let Some(outcome) = self.find_targets(call, queued(queue)) {
+            return outcome;
         }
         let may_read =
             |found: Found| found.row.has(flag::READONLY) || found.row.group == Group::Scripting;

@@ -35,7 +35,7 @@ pub(crate) const BROKEN: u8 = 4;
 
 /// The shared state of a connection. Only its own worker writes the numbers.
 pub(crate) struct Client {
-    /// Counts connections from 1; 0 is the server itself.
+    /// Counts connections, in a cluster from a random number; 0 is the server itself.
     pub(crate) id: u64,
     /// The peer's address.
     pub(crate) addr: String,
@@ -164,10 +164,14 @@ impl Client {
     /// Creates a client without a connection, under whose id a task waits for locked slots.
     pub(crate) fn stand_in(waker: &Waker) -> Arc<Self> {
         static ID: AtomicU64 = AtomicU64::new(1 << 63);
-        let id = ID.fetch_add(1, Relaxed);
-        let client = Client::new(id, String::new(), String::new(), 0, Share::default());
+        let client = Client::unconnected(ID.fetch_add(1, Relaxed));
         client.set_waker(waker);
-        Arc::new(client)
+        client
+    }
+
+    /// Creates a client that has no connection to this server, and is not in the registry.
+    pub(crate) fn unconnected(id: u64) -> Arc<Self> {
+        Arc::new(Client::new(id, String::new(), String::new(), 0, Share::default()))
     }
 
     /// Returns its user, once it has a session.

@@ -2,9 +2,10 @@
 //! (`store/tracked.rs`).
 
 use super::client::{BROADCAST, BROKEN, Client, TRACKS};
-use crate::resp::{Output, Proto, Reply};
+use crate::resp::{ArgsBuf, Output, Proto, Reply};
 use crate::spec::{Group, Spec, flag};
 use crate::store::{Events, Interest};
+use bytes::BytesMut;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::Ordering::SeqCst;
@@ -20,6 +21,8 @@ pub(crate) struct Follower {
     pub(crate) client: Arc<Client>,
     /// The client that gets the notifications instead (`REDIRECT`).
     pub(crate) redirect: Option<Arc<Client>>,
+    /// That client is connected to another coordinator, and `redirect` stands in for it ([`Tracking::remote`]).
+    pub(crate) is_remote: bool,
     /// It is not notified of its own changes (`NOLOOP`).
     pub(crate) skips_own: bool,
     /// In broadcasting mode (`BCAST`): the prefixes of the keys that it is notified of, even if it has not read them.
@@ -68,30 +71,56 @@ impl Follower {
     }
 
     fn send(&self, keys: Option<&[&[u8]]>) {
-        let mut output = Output::default();
-        let target = match &self.redirect {
-            Some(other) if other.has_left() => {
-                self.is_broken.store(true, Relaxed);
-                self.note();
-                if self.client.proto() == Proto::Resp3 {
-                    let mut message = Reply::new(&mut output, Proto::Resp3);
-                    message.push(2);
-                    message.bulk(b"tracking-redir-broken");
-                    message.int(other.id as i64);
-                    self.client.push(&output.take(), b"");
-                }
-                return;
+        match &self.redirect {
+            Some(other) if other.has_left() => self.report_broken(other.id),
+            Some(other) if self.is_remote => {
+                other.push(&invalidate_request(other.id, keys), b"");
             }
-            Some(other) => other,
-            None => &self.client,
-        };
-        let is_pushed = self.takes_pushes || target.proto() == Proto::Resp3;
+            Some(other) => other.push_invalidation(keys, self.takes_pushes, true),
+            None => self.client.push_invalidation(keys, self.takes_pushes, false),
+        }
+    }
+
+    /// Tells the client that a notification has not reached the client that it redirects to.
+    fn report_broken(&self, target: u64) {
+        self.is_broken.store(true, Relaxed);
+        self.note();
+        if self.client.proto() == Proto::Resp3 {
+            let mut output = Output::default();
+            let mut message = Reply::new(&mut output, Proto::Resp3);
+            message.push(2);
+            message.bulk(b"tracking-redir-broken");
+            message.int(target as i64);
+            self.client.push(&output.take(), b"");
+        }
+    }
+}
+
+/// Returns the request by which another coordinator notifies its client that keys have changed; `None` means any key.
+pub(crate) fn invalidate_request(client: u64, keys: Option<&[&[u8]]>) -> BytesMut {
+    let (id, mut out) = (client.to_string(), BytesMut::new());
+    let kind: &[u8] = if keys.is_some() { b"KEYS" } else { b"ALL" };
+    let head: [&[u8]; 4] = [b"LARDER", b"INVALIDATE", id.as_bytes(), kind];
+    ArgsBuf::build(&[&head, keys.unwrap_or_default()].concat()).args().encode_into(&mut out);
+    out
+}
+
+impl Client {
+    /// Pushes a notification that keys have changed, if the protocol allows it. See [`Follower::takes_pushes`].
+    pub(crate) fn push_invalidation(
+        &self,
+        keys: Option<&[&[u8]]>,
+        takes_pushes: bool,
+        is_redirected: bool,
+    ) {
+        let mut output = Output::default();
+        let is_pushed = takes_pushes || self.proto() == Proto::Resp3;
         let proto = if is_pushed { Proto::Resp3 } else { Proto::Resp2 };
         let mut message = Reply::new(&mut output, proto);
         if is_pushed {
             message.push(2);
             message.bulk(b"invalidate");
-        } else if self.redirect.is_some() && target.is_subscriber() {
+        } else if is_redirected && self.is_subscriber() {
             message.push(3);
             message.bulk(b"message");
             message.bulk(INVALIDATIONS);
@@ -106,7 +135,7 @@ impl Follower {
             }
             None => message.null(),
         }
-        target.push(&output.take(), b"");
+        self.push(&output.take(), b"");
     }
 }
 
@@ -191,6 +220,7 @@ pub(crate) struct Tracking {
     broadcasts: AtomicUsize,
     changes: Mutex<Changes>,
     has_changes: AtomicBool,
+    remote: Mutex<HashMap<u64, Arc<Client>>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -202,13 +232,26 @@ impl Tracking {
     pub(crate) fn new(events: Option<Arc<Events>>) -> Self {
         let (followers, changes) = (Mutex::default(), Mutex::default());
         let (broadcasts, has_changes) = (AtomicUsize::new(0), AtomicBool::new(false));
-        Tracking { events, followers, broadcasts, changes, has_changes }
+        Tracking { events, followers, broadcasts, changes, has_changes, remote: Mutex::default() }
+    }
+
+    /// Returns the stand-ins for the clients of other coordinators that clients redirect to, by id. What is pushed to a
+    /// stand-in are requests for its coordinator (`coordinator/commands/redirects.rs`).
+    pub(crate) fn remote(&self) -> MutexGuard<'_, HashMap<u64, Arc<Client>>> {
+        lock(&self.remote)
+    }
+
+    /// Tells the clients that redirect to this one that a notification has not reached it.
+    pub(crate) fn report_broken(&self, target: u64) {
+        let followers = lock(&self.followers);
+        let redirects = |it: &&Arc<Follower>| it.redirect.iter().any(|other| other.id == target);
+        followers.all.values().filter(redirects).for_each(|it| it.report_broken(target));
     }
 
     /// Returns the number of a client in the store. After four billion connections, numbers are reused; then a client
     /// may be notified of a key that it has not read.
     pub(crate) fn number(client: u64) -> u32 {
-        (client as u32).clamp(1, u32::MAX - 1)
+        (client.saturating_sub(1) % u64::from(u32::MAX - 1)) as u32 + 1
     }
 
     /// Adds a client, or replaces its options.

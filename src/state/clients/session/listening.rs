@@ -143,7 +143,8 @@ impl Server {
     /// Shows an executed command to monitors.
     pub(crate) fn show(&self, session: &Session, spec: &Spec, args: Args<'_>) {
         let monitors = &self.home_of(session).monitors;
-        if monitors.is_empty() {
+        // Another coordinator has shown the request of its client already.
+        if monitors.is_empty() || self.is_from_peer(&session.client) {
             return;
         }
         if spec.has(flag::SKIP_MONITOR) && self.store.is_none() {
