@@ -5,13 +5,13 @@ pub(super) mod assignment;
 pub(super) mod attend;
 pub(super) mod claims;
 pub(super) mod client;
+mod listed;
 pub(super) mod memory;
 pub(super) mod monitors;
 pub(super) mod pause;
 pub(super) mod session;
 pub(super) mod tracking;
 
-use super::Server;
 use crate::resp::Error;
 use claims::Claims;
 use client::Client;
@@ -148,27 +148,9 @@ impl Clients {
     }
 }
 
-impl Server {
-    /// Returns whether a connection is one that another member has opened to this coordinator.
-    pub(crate) fn is_from_peer(&self, client: &Client) -> bool {
-        self.store.is_none() && client.connection_state.is_coordinator()
-    }
-
-    /// Returns whether the CLIENT commands see a connection. They do not see one that was killed, but which its worker has
-    /// not closed yet.
-    pub(crate) fn is_listed(&self, client: &Client) -> bool {
-        !client.is_killed() && !self.is_from_peer(client)
-    }
-
-    /// Returns the connections that the CLIENT commands see, oldest first.
-    pub(crate) fn listed_clients(&self) -> Vec<Arc<Client>> {
-        self.clients.map().values().filter(|client| self.is_listed(client)).cloned().collect()
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::{Role, Session};
+    use super::super::{Role, Server, Session};
     use super::memory::STEP as MEMORY_STEP;
     use super::*;
     use crate::config::Config;

@@ -176,6 +176,11 @@ fn epoch(cx: &mut Cx) {
     cx.ok("LARDER FITS maxmemory-policy noeviction");
     cx.error("LARDER FITS maxmemory-policy noeviction maxmemory", "ERR syntax error");
     cx.arity("larder|fits", &["LARDER FITS maxmemory"]);
+    cx.error(
+        "LARDER INVALIDATE 1",
+        "ERR LARDER INVALIDATE is for the coordinators of this cluster",
+    );
+    cx.arity("larder|invalidate", &["LARDER INVALIDATE"]);
     cx.arity("larder|epoch", &["LARDER EPOCH"]);
     cx.error(
         "AUTH larder-coordinator x",

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 fn copy_of(cluster: &str) -> TempDir {
@@ -221,6 +221,39 @@ fn the_servers_of_4e9ffba0() {
     for servers in ["server-stopped", "server-killed", "three-stopped", "three-killed"] {
         replies_the_same(&format!("4e9ffba0/{servers}"));
     }
+}
+
+#[test]
+fn clients_of_other_servers_are_reached_once_the_feature_level_rises() {
+    let cluster = "4e9ffba0/three-stopped";
+    let (_reserved, dir) = (reserve(cluster), copy_of(cluster));
+    let lines = texts(&read(&dir.path().join("stored.json"))["members"]);
+    let (_servers, addr) = start_all(&dir, &lines);
+    let [mut admin, mut monitor, mut there] = [0, 0, 1].map(|server| {
+        let words = Vec::from_iter(lines[server].split(' '));
+        let addr = format!("{}:{}", words[2], words[4]);
+        let dbsize = ["-a", "secret", "DBSIZE"].map(str::to_owned);
+        wait_for("the keys", || ask(&addr, &dbsize).trim().parse::<u32>().is_ok());
+        let mut conn = Conn::tcp(&addr);
+        assert_eq!(conn.cmd("AUTH secret"), ok());
+        conn
+    });
+    let id = there.cmd("CLIENT ID").int();
+    let has_id = |conn: &mut Conn, line| conn.cmd(line).text().contains(&format!("id={id} "));
+    wait_for("CLUSTER lists the client", || has_id(&mut admin, "CLIENT LIST CLUSTER"));
+    assert!(!has_id(&mut admin, "CLIENT LIST"));
+    assert_eq!(admin.cmd(&format!("CLIENT KILL ID {id}")).int(), 0);
+    assert!(admin.cmd(&format!("CLIENT KILL CLUSTER ID {id}")).text().contains("feature level"));
+    assert_eq!(monitor.cmd("MONITOR"), ok());
+
+    let upgrade = format!("cluster upgrade {addr} -a secret");
+    wait_for("the upgrade", || run(&mut member(&dir, &upgrade), b"").code == Some(0));
+    wait_for("the monitor shows the client", || {
+        there.cmd("ECHO there");
+        let mut lines = std::iter::from_fn(|| monitor.try_read(Duration::from_millis(50)));
+        lines.any(|line| line.text().ends_with("\"there\""))
+    });
+    assert_eq!(admin.cmd(&format!("CLIENT KILL ID {id}")).int(), 1);
 }
 
 #[test]

@@ -202,8 +202,6 @@ fn invalidations_are_redirected_to_another_server() {
     wait_for("the new connection is the only one", || info(&mut there, "cluster_connections") == 1);
     drop(reader);
     wait_for("no connection is left", || info(&mut there, "cluster_connections") == 0);
-    let refused = there.cmd(&format!("LARDER INVALIDATE {id} ALL")).text();
-    assert!(refused.contains("is for the coordinators"), "{refused}");
 }
 
 #[test]
