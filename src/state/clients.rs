@@ -5,6 +5,7 @@ pub(super) mod assignment;
 pub(super) mod attend;
 pub(super) mod claims;
 pub(super) mod client;
+mod listed;
 pub(super) mod memory;
 pub(super) mod monitors;
 pub(super) mod pause;
@@ -66,12 +67,6 @@ impl Clients {
     /// Returns all connections, oldest first.
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {
         self.map().values().cloned().collect()
-    }
-
-    /// Returns the connections that commands may see: not those that were killed, but which their workers have not
-    /// closed yet.
-    pub(crate) fn alive(&self) -> Vec<Arc<Client>> {
-        self.map().values().filter(|client| !client.is_killed()).cloned().collect()
     }
 
     /// Returns the next `most` connections after one with this id, oldest first.
