@@ -71,7 +71,7 @@ pub(super) fn push_constants(lua: Stack) {
     lua.raw_set_field(-2, "REDIS_VERSION");
 }
 
-/// Replaces the random functions of `math` by ones with the same sequence on every server.
+/// Replaces the random functions of `math` by ones with Redis's sequence for each seed.
 pub(super) fn set_random(lua: Stack, math: i32) {
     lua.push_function(random, 0);
     lua.raw_set_field(math, "random");
@@ -329,7 +329,7 @@ extern "C-unwind" fn random(lua: Stack) -> c_int {
     let Some(run) = current() else {
         lua.fail(&[b"math.random can only be called inside a script invocation"]);
     };
-    let share = run.state.random.next();
+    let share = run.random.next();
     let (least, most) = match lua.top() {
         0 => {
             lua.push_number(share);
@@ -351,6 +351,6 @@ extern "C-unwind" fn randomseed(lua: Stack) -> c_int {
     let Some(run) = current() else {
         lua.fail(&[b"math.randomseed can only be called inside a script invocation"]);
     };
-    run.state.random.seed(lua.check_int(1));
+    run.random.seed(lua.check_int(1));
     0
 }

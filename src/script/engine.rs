@@ -9,6 +9,7 @@ use super::known::{LastUse, Script, Scripts};
 use super::library::{Function, Library};
 use super::libs;
 use super::loading;
+use super::random::Random;
 use super::registered;
 use super::run::{Host, Name, Run, Scratch, current, with_run};
 use super::stack::{Ended, GLOBALS, Kind, Stack};
@@ -91,7 +92,7 @@ impl Engine {
         let options = LuaOptions::new().catch_rust_panics(true);
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let lua = Lua::new_with(libraries, options).map_err(failed)?;
-        libs::install(&lua, memory, for_functions).map_err(failed)?;
+        libs::install(&lua, memory).map_err(failed)?;
         let stack = Stack::of(&lua).map_err(failed)?;
         let (mut globals, mut driver, mut handler) = (0, 0, 0);
         let ended = stack.protect(&mut |lua| {
@@ -360,6 +361,7 @@ impl Engine {
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
         let (stack, driver) = (self.stack, self.driver);
+        libs::reset();
         let mut run = Run {
             host,
             args: call.args,
@@ -372,6 +374,7 @@ impl Engine {
             is_killed: false,
             coroutines: 0,
             tuned_collector: false,
+            random: Random::default(),
             state: &mut self.scratch,
             reply: &mut *reply.out,
         };

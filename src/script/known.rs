@@ -3,7 +3,6 @@
 use super::digest::{ByDigest, Digest, Name, hexadecimal};
 use super::header::{self, Flags};
 use super::library::Libraries;
-use super::libs;
 use super::pool::Pool;
 use super::running::Running;
 use crate::resp::Error;
@@ -222,9 +221,8 @@ impl Scripts {
         known.make_room();
     }
 
-    /// Removes all scripts, and resets the settings of libraries that they have changed.
+    /// Removes all scripts.
     pub(crate) fn flush(&self) {
-        libs::reset();
         let mut known = self.known();
         let flushed = Some(Instant::now());
         *known = Known { evicted: known.evicted, flushed, ..Known::default() };

@@ -20,23 +20,22 @@ thread_local! {
     static STEPS: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Resets the settings of the libraries that scripts have changed.
+/// Resets the settings of the libraries that the last script of this thread has changed.
 pub(super) fn reset() {
     cjson::reset();
 }
 
-/// Adds the libraries to the globals of a state, for scripts or for functions, with this memory limit.
+/// Adds the libraries to the globals of a state with this memory limit.
 ///
 /// # Errors
 ///
 /// There is not enough memory.
-pub(super) fn install(lua: &mlua::Lua, memory: usize, for_functions: bool) -> mlua::Result<()> {
+pub(super) fn install(lua: &mlua::Lua, memory: usize) -> mlua::Result<()> {
     TEXT_MAX.set(memory);
     let ended = Stack::of(lua)?.protect(&mut |lua| {
-        cjson::push(lua, for_functions);
-        lua.raw_set_field(GLOBALS, "cjson");
         for (name, push) in [
             ("bit", bits::push as fn(Stack)),
+            ("cjson", cjson::push),
             ("cmsgpack", cmsgpack::push),
             ("struct", structs::push),
         ] {

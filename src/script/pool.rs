@@ -1,7 +1,6 @@
 //! The threads on which a coordinator runs scripts. Lua cannot be suspended while a call waits for a node, so each
 //! running script needs its own.
 
-use super::random;
 use super::running::Running;
 use crate::resp::Error;
 use parking_lot::Mutex;
@@ -40,10 +39,7 @@ fn no_thread(reason: impl std::fmt::Display) -> Error {
 fn spawn() -> Result<Thread, Error> {
     let (thread, jobs): (Thread, _) = sync_channel(1);
     let builder = std::thread::Builder::new().name("script".to_owned()).stack_size(STACK_BYTES);
-    let spawned = builder.spawn(move || {
-        random::start_anywhere();
-        jobs.into_iter().for_each(|job| job());
-    });
+    let spawned = builder.spawn(move || jobs.into_iter().for_each(|job| job()));
     spawned.map(|_| thread).map_err(no_thread)
 }
 

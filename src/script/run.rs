@@ -59,6 +59,7 @@ pub(super) struct Run<'a> {
     pub(super) coroutines: u32,
     /// It has changed the settings of the garbage collector.
     pub(super) tuned_collector: bool,
+    pub(super) random: Random,
     pub(super) state: &'a mut Scratch,
     /// The reply to the client, for a result that cannot fail any more.
     pub(super) reply: &'a mut Output,
@@ -84,7 +85,6 @@ pub(super) struct Scratch {
     pub(super) is_counted: bool,
     /// The script has returned the error.
     pub(super) is_returned: bool,
-    pub(super) random: Random,
 }
 
 impl Scratch {

@@ -12,12 +12,7 @@ cases!(run_private: flushed, without_memory, nested_calls, empty_strings, busy, 
 fn flushed(cx: &mut Cx) {
     let digest = cx.conn.args(&[b"SCRIPT", b"LOAD", b"return 1"]).text();
     cx.int(&format!("EVALSHA {digest} 0"), 1);
-    // The key makes both scripts run on the same node.
-    let got = eval(cx, "cjson.encode_number_precision(3) return cjson.encode(1/3)", &["{t}a"], &[]);
-    cx.check(got == bulk("0.333"), "cjson's precision", got);
     cx.ok("SCRIPT FLUSH");
-    let got = eval(cx, "return cjson.encode(1/3)", &["{t}a"], &[]);
-    cx.check(got == bulk("0.33333333333333"), "cjson's precision after FLUSH", got);
     cx.expect(&format!("SCRIPT EXISTS {digest}"), array([Value::Int(0)]));
     cx.error(&format!("EVALSHA {digest} 0"), MISSING);
     cx.ok("SCRIPT FLUSH ASYNC");

@@ -2,7 +2,6 @@
 -- belong to the one above. Then follow its reply (--<), or those in RESP2 and RESP3 (--2< and --3<), without addresses (0x).
 -- Before each script, these requests are sent:
 --> FLUSHALL
---> EVAL math.randomseed(7) 1 {t}k
 --> SET {t}k v
 --> HSET {t}h a 1
 --> SADD {t}s m
@@ -240,7 +239,7 @@ local d=string.dump(function() return 7 end) local f,e=load(function() local x=d
 --< *2\r\n$3\r\nnil\r\n$43\r\n(load):1: unexpected symbol near 'char(27)'\r\n
 return {type(bit32),type(table.pack),type(string.rep),tostring(math.pow and 1),tostring(loadstring and 1),type(math.mod),type(string.gfind),_VERSION}
 --< -ERR user_script:1: Script attempted to access nonexistent global variable 'bit32' script: 91ddba752234820bd8a953218154f17a94dfefeb, on @user_script:1.\r\n
-return {tostring(math.random(1000)),tostring(math.random(1000)),tostring(math.random())}
+math.randomseed(7) return {tostring(math.random(1000)),tostring(math.random(1000)),tostring(math.random())}
 --< *3\r\n$3\r\n267\r\n$3\r\n683\r\n$16\r\n0.26549059351231\r\n
 return 3.99
 --< :3\r\n
@@ -373,7 +372,7 @@ local ok,e=pcall(function() return redis.call('lpush','{t}k','v') end) local ok2
 --< *5\r\n$6\r\nstring\r\n$65\r\nWRONGTYPE Operation against a key holding the wrong kind of value\r\n$6\r\nstring\r\n$3\r\nX y\r\n$5\r\ntable\r\n
 local ok,e=xpcall(function() return redis.call('lpush','{t}k','v') end,function(x) return type(x)..':'..(type(x)=='table' and x.err or tostring(x)) end) return tostring(e)
 --< $71\r\ntable:WRONGTYPE Operation against a key holding the wrong kind of value\r\n
-return {math.random(100),math.random(100)}
+math.randomseed(7) return {math.random(100),math.random(100)}
 --< *2\r\n:27\r\n:69\r\n
 return {redis.sha1hex(nil), redis.sha1hex({})}
 --< *2\r\n$40\r\nda39a3ee5e6b4b0d3255bfef95601890afd80709\r\n$40\r\nda39a3ee5e6b4b0d3255bfef95601890afd80709\r\n
@@ -699,12 +698,8 @@ local function e(...) local p={pcall(...)} return tostring(p[2]) end return {e(b
 --< *6\r\n$54\r\nbad argument #1 to '?' (number expected, got no value)\r\n$52\r\nbad argument #1 to '?' (number expected, got string)\r\n$1\r\n3\r\n$54\r\nbad argument #1 to '?' (number expected, got no value)\r\n$51\r\nbad argument #1 to '?' (number expected, got table)\r\n$54\r\nbad argument #2 to '?' (number expected, got no value)\r\n
 return redis.call('subscribe','{t}a')
 --< -ERR This Redis command is not allowed from script script: 9abce6fd7cd2000b4e2a6354571f1a179e4c446c, on @user_script:1.\r\n
-cjson.encode_sparse_array(true) return 1
---< :1\r\n
-return cjson.encode({[1]=1,[1000]=2})
+cjson.encode_sparse_array(true) local r=cjson.encode({[1]=1,[1000]=2}) cjson.encode_sparse_array(false,2,10) return r
 --< $16\r\n{"1":1,"1000":2}\r\n
-cjson.encode_sparse_array(false,2,10) return 1
---< :1\r\n
 return {bit.tobit(1.5),bit.tobit(2.5),bit.tobit(2^51),bit.tobit(2^52+1),bit.tobit(2^53+2),bit.tobit(-2^31-1),bit.band('0x10',-1)}
 --< *7\r\n:2\r\n:2\r\n:0\r\n:0\r\n:1\r\n:2147483647\r\n:16\r\n
 local r={} for _,v in ipairs({0.5,0.1,16777216.5,3.4e38,2^63,2^64,1e19,-2^63,1e18}) do local s=cmsgpack.pack(v) r[#r+1]=string.format('%02x',s:byte(1))..':'..#s end return r
@@ -715,9 +710,5 @@ return {struct.unpack('=I2','\1\0')}
 --< -ERR user_script:1: bad argument #1 to 'unpack' (invalid format option '=') script: 6db066bb98cc84e9c21735301fa4ef31e7a87613, on @user_script:1.\r\n
 return {#struct.pack('i','12'),struct.pack('s',5)}
 --< *2\r\n:4\r\n$2\r\n5\x00\r\n
-cjson.encode_max_depth(5) return 1
---< :1\r\n
-return cjson.encode_max_depth()
+cjson.encode_max_depth(5) local r=cjson.encode_max_depth() cjson.encode_max_depth(1000) return r
 --< :5\r\n
-cjson.encode_max_depth(1000) return 1
---< :1\r\n

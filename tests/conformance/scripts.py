@@ -36,8 +36,8 @@ BATCH = 50
 KEYS = [line.removeprefix("--> ") for line in WRITTEN.read_text().splitlines() if line.startswith("--> ")]
 PREPARED = b"".join(encode(line.encode().split()) for line in KEYS)
 PREPARING = len(KEYS)
-# Converts values to text, in a defined order.
-TELL = """local function tell(...) local r={} for i=1,select('#',...) do local v=select(i,...) if type(v)=='table' then local t={}
+# Seeds the random numbers, and defines a function that converts values to text, in a defined order.
+TELL = """math.randomseed(7) local function tell(...) local r={} for i=1,select('#',...) do local v=select(i,...) if type(v)=='table' then local t={}
 for k,x in pairs(v) do t[#t+1]=tell(k)..'='..tell(x) end table.sort(t) v='{'..table.concat(t,',')..'}'
 elseif type(v)=='number' then v=string.format('%.17g',v) else v=type(v)..':'..tostring(v) end r[i]=v end return table.concat(r,' | ') end """.replace("\n", " ")
 ENDED = Typed(("-", b"(the server has ended)"))

@@ -53,11 +53,7 @@ fn without_addresses(reply: &[u8]) -> Vec<u8> {
 }
 
 fn replay(server: &Server, in_exec: bool) {
-    let (mut before, cases) = read_file();
-    if in_exec {
-        // The random numbers must be seeded where the script runs.
-        before = [vec!["MULTI".to_owned()], before, vec!["EXEC".to_owned()]].concat();
-    }
+    let (before, cases) = read_file();
     let (mut count, mut differences) = (0, String::new());
     for (at, mut conn) in [server.conn(), server.conn3()].into_iter().enumerate() {
         for Case { script, replies } in &cases {

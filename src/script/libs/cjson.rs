@@ -5,8 +5,8 @@ mod encode;
 
 use super::set_text;
 use crate::script::stack::{Function, Kind, Stack, upvalue};
+use std::cell::Cell;
 use std::ffi::c_int;
-use std::sync::atomic::{AtomicI32, Ordering::Relaxed};
 
 const FUNCTIONS: [(&str, Function); 10] = [
     ("decode", decode::decode),
@@ -22,74 +22,72 @@ const FUNCTIONS: [(&str, Function); 10] = [
 ];
 
 /// The settings of an instance of the library. Switches are 0 or 1.
+#[derive(Clone, Copy)]
 struct Settings {
-    decode_invalid_numbers: AtomicI32,
-    decode_max_depth: AtomicI32,
+    decode_invalid_numbers: i32,
+    decode_max_depth: i32,
     /// 2 writes them as `null`.
-    encode_invalid_numbers: AtomicI32,
+    encode_invalid_numbers: i32,
     /// Has no effect, because only a small buffer is kept.
-    encode_keep_buffer: AtomicI32,
-    encode_max_depth: AtomicI32,
-    encode_number_precision: AtomicI32,
+    encode_keep_buffer: i32,
+    encode_max_depth: i32,
+    encode_number_precision: i32,
     /// Write excessively sparse arrays as objects, instead of refusing them.
-    sparse_convert: AtomicI32,
+    sparse_convert: i32,
     /// An array is too sparse if its highest index exceeds this many times its length; 0 disables the check.
-    sparse_ratio: AtomicI32,
+    sparse_ratio: i32,
     /// Arrays up to this highest index are never too sparse.
-    sparse_safe: AtomicI32,
+    sparse_safe: i32,
 }
 
 impl Settings {
     const fn new() -> Self {
         Settings {
-            decode_invalid_numbers: AtomicI32::new(1),
-            decode_max_depth: AtomicI32::new(1000),
-            encode_invalid_numbers: AtomicI32::new(0),
-            encode_keep_buffer: AtomicI32::new(1),
-            encode_max_depth: AtomicI32::new(1000),
-            encode_number_precision: AtomicI32::new(14),
-            sparse_convert: AtomicI32::new(0),
-            sparse_ratio: AtomicI32::new(2),
-            sparse_safe: AtomicI32::new(10),
+            decode_invalid_numbers: 1,
+            decode_max_depth: 1000,
+            encode_invalid_numbers: 0,
+            encode_keep_buffer: 1,
+            encode_max_depth: 1000,
+            encode_number_precision: 14,
+            sparse_convert: 0,
+            sparse_ratio: 2,
+            sparse_safe: 10,
         }
     }
 
     /// Returns the settings for the running function.
-    fn of<'a>(lua: Stack) -> &'a Self {
-        let shared = || if lua.boolean(upvalue(1)) { &OF_FUNCTIONS } else { &OF_SCRIPTS };
-        lua.data(upvalue(1)).unwrap_or_else(shared)
+    fn of(lua: Stack) -> Self {
+        lua.data(upvalue(1)).map_or_else(|| OF_SCRIPT.get(), Cell::get)
     }
 
-    fn all(&self) -> [&AtomicI32; 9] {
-        [
-            &self.decode_invalid_numbers,
-            &self.decode_max_depth,
-            &self.encode_invalid_numbers,
-            &self.encode_keep_buffer,
-            &self.encode_max_depth,
-            &self.encode_number_precision,
-            &self.sparse_convert,
-            &self.sparse_ratio,
-            &self.sparse_safe,
-        ]
+    /// Changes one of the settings for the running function.
+    fn set(lua: Stack, field: Field, value: i32) {
+        let mut settings = Settings::of(lua);
+        *field(&mut settings) = value;
+        match lua.data::<Cell<Self>>(upvalue(1)) {
+            Some(own) => own.set(settings),
+            None => OF_SCRIPT.set(settings),
+        }
     }
 }
 
-/// The settings of the global `cjson`, shared by all workers. Scripts and functions have separate ones, because a
-/// redis-server has a Lua state for each.
-static OF_SCRIPTS: Settings = Settings::new();
-static OF_FUNCTIONS: Settings = Settings::new();
+/// Selects one of the settings.
+type Field = fn(&mut Settings) -> &mut i32;
 
-/// Resets the settings for scripts to their defaults.
+thread_local! {
+    /// The settings of the global `cjson`. Unlike in Redis, a change ends with its script. Otherwise it would apply to
+    /// later scripts on only some threads or machines.
+    static OF_SCRIPT: Cell<Settings> = const { Cell::new(Settings::new()) };
+}
+
+/// Resets the settings of the global `cjson` to their defaults.
 pub(super) fn reset() {
-    for (setting, default) in OF_SCRIPTS.all().into_iter().zip(Settings::new().all()) {
-        setting.store(default.load(Relaxed), Relaxed);
-    }
+    OF_SCRIPT.set(Settings::new());
 }
 
-/// Pushes the library for scripts or for functions.
-pub(super) fn push(lua: Stack, for_functions: bool) {
-    lua.push_boolean(for_functions);
+/// Pushes the global `cjson`.
+pub(super) fn push(lua: Stack) {
+    lua.push_nil();
     push_instance(lua);
 }
 
@@ -110,7 +108,7 @@ fn push_instance(lua: Stack) {
 }
 
 extern "C-unwind" fn new(lua: Stack) -> c_int {
-    lua.push_data(Settings::new());
+    lua.push_data(Cell::new(Settings::new()));
     push_instance(lua);
     1
 }
@@ -124,7 +122,7 @@ fn set_arguments(lua: Stack, count: i32) {
 }
 
 /// Sets a setting to an argument, if given, and pushes its value.
-fn number(lua: Stack, argument: i32, setting: &AtomicI32, min: i32, max: i32) {
+fn number(lua: Stack, argument: i32, field: Field, min: i32, max: i32) {
     if lua.kind(argument) != Kind::Nil {
         let value = lua.check_int(argument);
         if !(min..=max).contains(&value) {
@@ -132,25 +130,25 @@ fn number(lua: Stack, argument: i32, setting: &AtomicI32, min: i32, max: i32) {
             let (least, most) = (least.format(min).as_bytes(), most.format(max).as_bytes());
             lua.refuse_argument(1, &[b"expected integer between ", least, b" and ", most]);
         }
-        setting.store(value, Relaxed);
+        Settings::set(lua, field, value);
     }
-    lua.push_number(setting.load(Relaxed).into());
+    lua.push_number(f64::from(*field(&mut Settings::of(lua))));
 }
 
 /// Like [`number`], but for a setting that is one of these words. `false` and `true` stand for the first two.
-fn choice(lua: Stack, argument: i32, setting: &AtomicI32, words: &[&str]) {
+fn choice(lua: Stack, argument: i32, field: Field, words: &[&str]) {
     match lua.kind(argument) {
         Kind::Nil => {}
-        Kind::Boolean => setting.store(lua.boolean(argument).into(), Relaxed),
+        Kind::Boolean => Settings::set(lua, field, lua.boolean(argument).into()),
         _ => {
             let word = lua.check_bytes(argument);
             let Some(at) = words.iter().position(|known| known.as_bytes() == word) else {
                 lua.refuse_argument(argument, &[b"invalid option '", word, b"'"]);
             };
-            setting.store(at as i32, Relaxed);
+            Settings::set(lua, field, at as i32);
         }
     }
-    match setting.load(Relaxed) {
+    match *field(&mut Settings::of(lua)) {
         value @ 0..2 => lua.push_boolean(value == 1),
         value => lua.push_bytes(words.get(value as usize).unwrap_or(&"").as_bytes()),
     }
@@ -161,45 +159,44 @@ const SWITCH: [&str; 2] = ["off", "on"];
 
 extern "C-unwind" fn decode_invalid_numbers(lua: Stack) -> c_int {
     set_arguments(lua, 1);
-    choice(lua, 1, &Settings::of(lua).decode_invalid_numbers, &SWITCH);
+    choice(lua, 1, |it| &mut it.decode_invalid_numbers, &SWITCH);
     1
 }
 
 extern "C-unwind" fn decode_max_depth(lua: Stack) -> c_int {
     set_arguments(lua, 1);
-    number(lua, 1, &Settings::of(lua).decode_max_depth, 1, i32::MAX);
+    number(lua, 1, |it| &mut it.decode_max_depth, 1, i32::MAX);
     1
 }
 
 extern "C-unwind" fn encode_invalid_numbers(lua: Stack) -> c_int {
     set_arguments(lua, 1);
-    choice(lua, 1, &Settings::of(lua).encode_invalid_numbers, &["off", "on", "null"]);
+    choice(lua, 1, |it| &mut it.encode_invalid_numbers, &["off", "on", "null"]);
     1
 }
 
 extern "C-unwind" fn encode_keep_buffer(lua: Stack) -> c_int {
     set_arguments(lua, 1);
-    choice(lua, 1, &Settings::of(lua).encode_keep_buffer, &SWITCH);
+    choice(lua, 1, |it| &mut it.encode_keep_buffer, &SWITCH);
     1
 }
 
 extern "C-unwind" fn encode_max_depth(lua: Stack) -> c_int {
     set_arguments(lua, 1);
-    number(lua, 1, &Settings::of(lua).encode_max_depth, 1, i32::MAX);
+    number(lua, 1, |it| &mut it.encode_max_depth, 1, i32::MAX);
     1
 }
 
 extern "C-unwind" fn encode_number_precision(lua: Stack) -> c_int {
     set_arguments(lua, 1);
-    number(lua, 1, &Settings::of(lua).encode_number_precision, 1, 14);
+    number(lua, 1, |it| &mut it.encode_number_precision, 1, 14);
     1
 }
 
 extern "C-unwind" fn encode_sparse_array(lua: Stack) -> c_int {
     set_arguments(lua, 3);
-    let settings = Settings::of(lua);
-    choice(lua, 1, &settings.sparse_convert, &SWITCH);
-    number(lua, 2, &settings.sparse_ratio, 0, i32::MAX);
-    number(lua, 3, &settings.sparse_safe, 0, i32::MAX);
+    choice(lua, 1, |it| &mut it.sparse_convert, &SWITCH);
+    number(lua, 2, |it| &mut it.sparse_ratio, 0, i32::MAX);
+    number(lua, 3, |it| &mut it.sparse_safe, 0, i32::MAX);
     3
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// Creates a state with the libraries, in which scripts may use `try` of `cases.lua`.
 fn state() -> Lua {
     let lua = Lua::new();
-    super::install(&lua, usize::MAX, false).expect("there is memory");
+    super::install(&lua, usize::MAX).expect("there is memory");
     lua
 }
 
@@ -46,16 +46,15 @@ fn scripts_return_what_redis_returns() {
     assert!(count > 100, "{count} cases");
 }
 
-/// All states share the settings of the global library; other instances have their own.
 #[test]
-fn settings_are_shared_by_all_workers() {
-    let (one, other) = (state(), state());
-    assert_eq!(run(&one, "return select(3, cjson.encode_sparse_array(false, 2, 11))"), "11");
-    let script = "return select(3, cjson.encode_sparse_array())";
-    assert_eq!(run(&other, script), "11");
-    assert_eq!(run(&other, "return select(3, cjson.new().encode_sparse_array())"), "10");
+fn each_instance_has_its_settings() {
+    let lua = state();
+    assert_eq!(run(&lua, "return select(3, cjson.encode_sparse_array(false, 2, 11))"), "11");
+    let script = "local own = cjson.new() own.encode_max_depth(5)
+        return select(3, own.encode_sparse_array()) .. own.encode_max_depth() .. cjson.encode_max_depth()";
+    assert_eq!(run(&lua, script), "1051000");
     super::reset();
-    assert_eq!(run(&one, script), "10");
+    assert_eq!(run(&lua, "return select(3, cjson.encode_sparse_array())"), "10");
 }
 
 /// Errors leave no state behind, whatever was being written or read.
@@ -63,7 +62,7 @@ fn settings_are_shared_by_all_workers() {
 fn memory_that_is_lacking_is_an_error() {
     const LIMIT: usize = 4 << 20;
     let lua = Lua::new();
-    super::install(&lua, LIMIT, false).unwrap();
+    super::install(&lua, LIMIT).unwrap();
     lua.set_memory_limit(lua.used_memory() + LIMIT).unwrap();
     for script in [
         "return cjson.decode('[' .. ('[1],'):rep(300000) .. '1]')",

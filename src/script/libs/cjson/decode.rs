@@ -5,7 +5,6 @@ use crate::collections::double;
 use crate::script::libs::step;
 use crate::script::stack::{Stack, scratch};
 use std::ffi::c_int;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The tokens of JSON.
 #[derive(Clone, Copy, PartialEq)]
@@ -64,9 +63,9 @@ pub(super) extern "C-unwind" fn decode(lua: Stack) -> c_int {
         at: 0,
         start: 0,
         unescaped: &mut scratch.text,
-        is_lax: settings.decode_invalid_numbers.load(Relaxed) != 0,
+        is_lax: settings.decode_invalid_numbers != 0,
     };
-    source.read(&mut scratch.levels, settings.decode_max_depth.load(Relaxed));
+    source.read(&mut scratch.levels, settings.decode_max_depth);
     let token = source.next();
     if token != Token::End {
         source.fail("the end", token);

@@ -5,7 +5,6 @@ use crate::collections::double;
 use crate::script::libs::{reserve, step};
 use crate::script::stack::{Kind, Stack, scratch};
 use std::ffi::c_int;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The escape for each byte of a string, if it needs one.
 const ESCAPES: [Option<&[u8]>; 256] = {
@@ -51,7 +50,7 @@ pub(super) extern "C-unwind" fn encode(lua: Stack) -> c_int {
         lua.refuse_argument(1, &[b"expected 1 argument"]);
     }
     let scratch = scratch();
-    write(lua, Settings::of(lua), &mut scratch.text, &mut scratch.levels);
+    write(lua, &Settings::of(lua), &mut scratch.text, &mut scratch.levels);
     lua.push_bytes(&scratch.text);
     scratch.shrink();
     1
@@ -104,7 +103,7 @@ fn write(lua: Stack, settings: &Settings, out: &mut Vec<u8>, levels: &mut Vec<[i
 /// Returns the length of the table on the top if it is an array, else `OBJECT`. Raises an error if it is nested too
 /// deep.
 fn table_length(lua: Stack, settings: &Settings, depth: i32) -> i64 {
-    if depth > settings.encode_max_depth.load(Relaxed) || !lua.has_room(3) {
+    if depth > settings.encode_max_depth || !lua.has_room(3) {
         let mut buffer = itoa::Buffer::new();
         let depth = buffer.format(depth).as_bytes();
         lua.fail(&[b"Cannot serialise, excessive nesting (", depth, b")"]);
@@ -124,10 +123,9 @@ fn table_length(lua: Stack, settings: &Settings, depth: i32) -> i64 {
         }
         count = count.wrapping_add(1);
     }
-    let ratio = settings.sparse_ratio.load(Relaxed);
-    let is_sparse =
-        ratio > 0 && most > count.wrapping_mul(ratio) && most > settings.sparse_safe.load(Relaxed);
-    if is_sparse && settings.sparse_convert.load(Relaxed) == 0 {
+    let ratio = settings.sparse_ratio;
+    let is_sparse = ratio > 0 && most > count.wrapping_mul(ratio) && most > settings.sparse_safe;
+    if is_sparse && settings.sparse_convert == 0 {
         refuse(lua, -1, b"excessively sparse array");
     }
     if is_sparse || most <= 0 { OBJECT } else { most.into() }
@@ -159,12 +157,12 @@ fn write_scalar(lua: Stack, settings: &Settings, out: &mut Vec<u8>, at: i32) {
         Kind::String => write_string(lua, out, lua.bytes(at).unwrap_or_default()),
         Kind::Number => {
             let value = lua.number(at);
-            match settings.encode_invalid_numbers.load(Relaxed) {
+            match settings.encode_invalid_numbers {
                 0 if !value.is_finite() => refuse(lua, at, b"must not be NaN or Inf"),
                 1 if value.is_nan() => out.extend_from_slice(b"nan"),
                 2 if !value.is_finite() => out.extend_from_slice(b"null"),
                 _ => {
-                    let digits = settings.encode_number_precision.load(Relaxed);
+                    let digits = settings.encode_number_precision;
                     out.extend_from_slice(&double::print_rounded(value, digits));
                 }
             }
