@@ -32,6 +32,7 @@ mod refusals;
 mod reports;
 mod requests;
 mod residence;
+mod scripts;
 mod search;
 mod sentinel;
 mod sizes;

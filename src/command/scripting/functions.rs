@@ -3,7 +3,7 @@
 use super::caller::{ScriptHost, show_first};
 use super::engines::{keep_known, with_functions};
 use super::notes::note_libraries;
-use super::scripts::{check_keys, is_flush, with_node};
+use super::scripts::{check_keys, is_flush, kill_slow};
 use crate::command::index::Index;
 use crate::command::pubsub::hand_back;
 use crate::command::row::Context;
@@ -190,7 +190,7 @@ pub(crate) fn kill(
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    cx.server.scripts.kill(true).map_err(|error| with_node(error, cx.session))?;
+    kill_slow(cx, true)?;
     reply.ok();
     Ok(())
 }

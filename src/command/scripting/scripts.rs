@@ -9,7 +9,7 @@ use crate::command::row::{Command, Context, Runs};
 use crate::resp::{Args, ArgsBuf, Error, Reply, parse_int};
 use crate::script::{Compiled, Engine, Flags, Invocation, Script, digest, parse_digest};
 use crate::spec::flag;
-use crate::state::{Server, Session};
+use crate::state::{Role, Server, Session};
 use std::sync::Arc;
 
 pub(super) const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
@@ -230,13 +230,21 @@ pub(crate) fn with_node(error: Error, session: &Session) -> Error {
     Error::from(format!("{text} Send SHUTDOWN to the node, {node}, not to the coordinator."))
 }
 
+/// Kills the scripts, or the functions, that take too long at this member.
+pub(super) fn kill_slow(cx: &Context<'_, '_>, is_function: bool) -> Result<(), Error> {
+    cx.server.scripts.kill(is_function).map_err(|error| match cx.server.role {
+        Role::Node => with_node(error, cx.session),
+        Role::Coordinator => error,
+    })
+}
+
 /// SCRIPT KILL.
 pub(crate) fn kill(
     cx: &mut Context<'_, '_>,
     _: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    cx.server.scripts.kill(false).map_err(|error| with_node(error, cx.session))?;
+    kill_slow(cx, false)?;
     reply.ok();
     Ok(())
 }

@@ -17,6 +17,9 @@ use tokio::sync::mpsc;
 
 /// Interval between checks whether a script takes too long.
 const CHECK: Duration = Duration::from_millis(50);
+/// A script can be killed this long before `busy-reply-threshold`. Nodes count that time from their locks, which precede
+/// the script, and their `-BUSY` recommends SCRIPT KILL.
+const LEAD: Duration = CHECK.saturating_mul(3);
 /// How long each side polls for the other before it sleeps.
 const SPIN_MAX: Duration = Duration::from_micros(40);
 /// For how many checks a script may go on after it was killed, or the server has begun to stop.
@@ -103,14 +106,15 @@ impl<'a> Run<'a> {
             overdue += u32::from(self.is_killed() || self.server.is_stopping());
             let threshold =
                 Duration::from_millis(self.server.config.number_of(Setting::BusyReplyThreshold));
-            if threshold.is_zero() || since.elapsed() < threshold || self.running.is_slow() {
+            if threshold.is_zero() || since.elapsed() + LEAD < threshold || self.running.is_slow() {
                 continue;
             }
-            if !self.running.is_on() {
+            if self.running.is_on() {
+                self.running.report(self.request, self.program.function(), since.elapsed());
+                self.server.scripts.pool.add_slow(self.running.clone());
+            } else if since.elapsed() >= threshold {
                 return NO_THREAD;
             }
-            self.running.report(self.request, self.program.function(), since.elapsed());
-            self.server.scripts.pool.add_slow(self.running.clone());
         }
         if self.is_killed() { KILLED } else { STOPPING }
     }
