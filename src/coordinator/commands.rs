@@ -15,6 +15,7 @@ mod queueing;
 mod replicas;
 mod scanning;
 mod searching;
+mod statistics;
 mod subscribing;
 mod tracking;
 mod unlocked;
@@ -41,6 +42,7 @@ use crate::command::{
 use crate::config::{Setting, SyncPolicy};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
 use crate::server::{Call, Outcome, Queue, Replies, Service, Usage, Wait};
+use crate::spec::tip;
 use crate::stats::Timestamp;
 use crate::store::Keyspace;
 use bytes::Bytes;
@@ -369,6 +371,10 @@ impl Coordinator {
             {
                 self.run_plan(call, found, args, Ok(Planned::Local))
             }
+            Route::Local if found.row.has(tip::TO_NODES | tip::AGG_SPECIAL) => {
+                self.add_histograms(call, found, args)
+            }
+            Route::LocalAndNodes(Merge::AllOk) => self.execute_everywhere(call, found, args),
             // EXEC gets here only without MULTI.
             Route::Local | Route::Transaction => {
                 self.run_plan(call, found, args, Ok(Planned::Local))

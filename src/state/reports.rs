@@ -63,11 +63,8 @@ impl Server {
             // Another coordinator is only known as one after its login, which consists of such commands.
             let is_internal =
                 entry.spec.is_member_login() || client.connection_state.is_coordinator();
-            if !is_forwarded(entry.spec.route)
-                && !is_internal
-                && let Some(node) = self.own_primaries().first()
-            {
-                node.log_if_slow(ns, entry, args, client);
+            if !is_forwarded(entry.spec.route) && !is_internal {
+                self.note_own_work(ns, command, args, client);
             }
             return;
         }
@@ -80,6 +77,20 @@ impl Server {
             let real = find(client.acts_for.load(Relaxed));
             self.log_if_slow(ns, entry, args, real.as_deref().unwrap_or(client));
         }
+        self.note_if_event(ns, entry);
+    }
+
+    /// Does the same for a command that this coordinator has executed itself. A primary of its process keeps the record,
+    /// so that the SLOWLOG and LATENCY of every server find it.
+    pub(crate) fn note_own_work(&self, ns: u64, command: u16, args: Args<'_>, client: &Client) {
+        if let Some(node) = self.own_primaries().first() {
+            let entry = &self.commands[usize::from(command)];
+            node.log_if_slow(ns, entry, args, client);
+            node.note_if_event(ns, entry);
+        }
+    }
+
+    fn note_if_event(&self, ns: u64, entry: &Entry) {
         if self.is_event(ns) {
             let is_fast = entry.spec.has(flag::FAST);
             self.note_event(if is_fast { Event::FastCommand } else { Event::Command }, ns);

@@ -146,6 +146,50 @@ fn three_servers_together_report_everything_once() {
 }
 
 #[test]
+fn three_servers_report_the_work_of_each_coordinator() {
+    let site = Site::new();
+    let servers = site.three("");
+    let (mut worker, mut watcher) = (named(&servers[1]), servers[0].conn());
+    let keys: String = (0..30).map(|key| format!(" key:{key}")).collect();
+    let logged = |watcher: &mut Conn, command: &str| {
+        let log = slow_log(watcher).into_iter();
+        Vec::from_iter(log.filter(|entry| entry[3].items()[0].text() == command))
+    };
+    assert_eq!(watcher.cmd("CONFIG SET latency-monitor-threshold 100"), ok());
+    let spin = "local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end \
+        local began = now() while now() < began + 0.2 do end";
+    let script = format!("EVAL \"{spin}\" 30{keys}");
+    for line in [&script, "MULTI", &script, "EXEC"] {
+        worker.cmd(line);
+    }
+    let (entries, name) = (logged(&mut watcher, "EVAL"), worker.cmd("CLIENT GETNAME"));
+    assert_eq!(entries.len(), 2, "{entries:?}");
+    assert!(entries.iter().all(|it| it[2].int() >= 190_000 && it[4] == name), "{entries:?}");
+    let history = watcher.cmd("LATENCY HISTORY command");
+    assert!(history.items().iter().any(|sample| sample.items()[1].int() >= 190), "{history:?}");
+
+    assert_eq!(watcher.cmd("CONFIG SET slowlog-log-slower-than 0"), ok());
+    worker.cmd(&format!("SUNIONSTORE{keys}"));
+    worker.cmd("ECHO here");
+    assert_eq!(["SUNIONSTORE", "ECHO"].map(|it| logged(&mut watcher, it).len()), [1, 1]);
+    assert_eq!(servers[2].conn().cmd("SLOWLOG RESET"), ok());
+    assert!(logged(&mut watcher, "ECHO").is_empty());
+
+    servers.iter().for_each(|server| drop(server.conn().cmd("ECHO there")));
+    let histogram = |conn: &mut Conn| conn.cmd("LATENCY HISTOGRAM echo").field("echo");
+    for mut conn in [servers[0].conn(), servers[2].conn3()] {
+        let echo = histogram(&mut conn).unwrap();
+        assert_eq!(echo.field("calls").unwrap().int(), 4);
+        assert_eq!(echo.field("histogram_usec").unwrap().pairs().last().unwrap().1.int(), 4);
+    }
+    assert_eq!(worker.cmd("CLIENT SETNAME redis_exporter"), ok());
+    assert_eq!(histogram(&mut worker).unwrap().field("calls").unwrap().int(), 2);
+    assert_eq!(watcher.cmd("CONFIG RESETSTAT"), ok());
+    assert_eq!(watcher.cmd("LATENCY HISTOGRAM").pairs().len(), 1);
+    assert_eq!(calls(&mut worker, "echo"), 0);
+}
+
+#[test]
 fn refusals_within_scripts_and_transactions_are_reported_as_in_redis() {
     let server = Server::lone(&["--maxmemory-policy", "noeviction"]);
     let mut conn = server.conn();

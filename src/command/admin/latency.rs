@@ -1,5 +1,5 @@
 //! LATENCY: slow events over time, and histograms of the latency of commands. A coordinator shows the events of its
-//! nodes, but its own histograms, which are what its clients experience.
+//! nodes, but the histograms of coordinators (`coordinator/commands/statistics.rs`), which are what clients experience.
 
 use crate::command::options::check_reply;
 use crate::command::row::Context;

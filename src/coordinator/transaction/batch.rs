@@ -306,7 +306,9 @@ async fn submit_all(attempt: &mut Attempt, members: &[Member]) -> Result<Vec<Ans
             wanted.extend(found.row.keys.positions(args).map(|at| (member.mode.db, args.at(at))));
         }
     }
+    let copying = Instant::now();
     attempt.copy(wanted).await?;
+    let copy_share = copying.elapsed() / members.len() as u32;
     let (began, mut answers) = (Instant::now(), Vec::with_capacity(members.len()));
     for member in members {
         let is_enough = attempt.round_trips() > ROUND_TRIPS_MAX
@@ -320,9 +322,24 @@ async fn submit_all(attempt: &mut Attempt, members: &[Member]) -> Result<Vec<Ans
         if member.role == Role::Single {
             attempt.note_all_nodes();
         }
+        let submitting = Instant::now();
         answers.push(submit(attempt, member, members.len() > 1).await?);
+        note_slow(&attempt.router, member, copy_share + submitting.elapsed());
     }
     Ok(answers)
+}
+
+/// Records for SLOWLOG and LATENCY those commands of a member that this coordinator has executed itself, each with the
+/// same share of the time. The nodes record the others.
+fn note_slow(router: &Router, member: &Member, took: Duration) {
+    let (server, ns) = (router.server(), took.as_nanos() as u64);
+    if server.may_be_slow(ns) {
+        let own = member.requests().filter(|&(found, args)| needs_values(router, found, args));
+        let own = Vec::from_iter(own);
+        for &(found, args) in &own {
+            server.note_own_work(ns / own.len() as u64, found.id, args, &member.client);
+        }
+    }
 }
 
 async fn submit(attempt: &mut Attempt, member: &Member, has_company: bool) -> Result<Answer, Halt> {
