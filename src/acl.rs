@@ -13,7 +13,7 @@ mod rules;
 mod text;
 
 pub(crate) use categories::{all_categories, categories, members};
-pub(crate) use change::Change;
+pub(crate) use change::{Change, password_rule};
 pub(crate) use permissions::{Denial, Permissions};
 pub(crate) use rules::{Digest, Rules, Selector, hex};
 pub(crate) use text::{Line, by_name, line_of, lines_of, parse_line, text_of};

@@ -142,6 +142,7 @@ fn parameter_row(param: &Param) -> String {
     };
     let scope = match param.scope {
         Scope::Node | Scope::Shared => "nodes",
+        _ if param.is_of_clients() => "clients",
         Scope::Coordinator => "coordinator",
         Scope::Server => "server",
     };

@@ -42,6 +42,11 @@ impl Change {
         Change::Set { name: name.to_vec(), rules: hashed.collect(), all_channels, inherited }
     }
 
+    /// Returns the change that replaces the passwords of `default` by a [`password_rule`].
+    pub(crate) fn password(rule: &str) -> Self {
+        Change::set(DEFAULT, ["resetpass", rule].into_iter().map(str::as_bytes), false, None)
+    }
+
     /// Returns the users after the change, and how many it has deleted.
     pub(crate) fn apply(&self, text: &str, commands: &[Entry]) -> Result<(String, u64), Error> {
         let line;
@@ -92,6 +97,14 @@ impl Change {
             Change::Delete(_) => reply.int(deleted as i64),
             _ => reply.ok(),
         }
+    }
+}
+
+/// Returns the rule that a value of `requirepass` stands for, with a hash in place of the password.
+pub(crate) fn password_rule(password: &str) -> String {
+    match password {
+        "" => "nopass".to_owned(),
+        _ => format!("#{}", hex(&digest(password.as_bytes()))),
     }
 }
 

@@ -103,7 +103,7 @@ pub(crate) enum Edit {
     Users(acl::Change),
     /// The users with which a coordinator has started. Has no effect if the cluster has some.
     Seed(String),
-    /// Names and values of parameters.
+    /// Names and values of parameters. The value of `requirepass` is an [`acl::password_rule`] for the user `default`.
     Set(Vec<(String, String)>),
     Unset(Vec<String>),
     /// The name and value of a coordinator's flag. It does not replace what CONFIG SET has stored.

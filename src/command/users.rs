@@ -82,9 +82,7 @@ pub(super) fn require_password(server: &Server, password: &str) -> Result<(), Er
 
 /// Returns the change of `default` that a value of `requirepass` stands for.
 pub(crate) fn password_change(password: &str) -> Change {
-    let rule = if password.is_empty() { "nopass".to_owned() } else { format!(">{password}") };
-    let rules = ["resetpass", &rule].into_iter().map(str::as_bytes);
-    Change::set(DEFAULT, rules, false, None)
+    Change::password(&acl::password_rule(password))
 }
 
 pub(super) fn change(

@@ -3,7 +3,9 @@
 use super::choices::{Atomicity, DebugAccess, NewChannels, NodeAuth, Recovery, SyncPolicy};
 use super::param::{Access, BULK_BYTES_MAX, Effect, Kind, Param, REQUEST_BYTES_MAX, Scope};
 use super::redis::{NO_PASSPHRASE, REPLICAS, WITHOUT_EFFECT, kept, refused};
-use super::row::Trait::{self, AddsUp, Exempts, NeedsDisk, OfMachine, OfMember, Secret, Uniform};
+use super::row::Trait::{
+    self, AddsUp, Exempts, NeedsDisk, OfClients, OfMachine, OfMember, Secret, Uniform,
+};
 use super::row::{Row, alias, common, config, encoding, fixed, no_flag, row, unchanged, with};
 use super::value::{
     backlog_size, disk_size, hz, octal, percentiles, save_rules, shutdown_options, version, zone,
@@ -50,6 +52,16 @@ impl Param {
         matches!(self.kind, Kind::Secret) || self.has(Secret)
     }
 
+    /// Returns whether it applies to clients, whichever server they use.
+    pub fn is_of_clients(&self) -> bool {
+        self.has(OfClients)
+    }
+
+    /// Returns whether it can be among the settings of a cluster. The password is among the users instead.
+    pub(crate) fn may_be_stored(&self) -> bool {
+        self.is_of_cluster() || self.is_of_clients() && !self.is_secret()
+    }
+
     /// Returns its row of the table, unless it is a parameter of Redis without effect.
     pub(super) fn setting(&self) -> Option<Setting> {
         SETTINGS.get(self.index).copied()
@@ -91,16 +103,16 @@ table! {
         "How slowly the LFU counter of a key grows"),
     LfuDecayTime: row("Memory", ("lfu-decay-time", "NUMBER"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "1"), (Scope::Node, Access::RunTime),
         "Minutes without use that lower an LFU counter by one; 0 disables this"),
-    Requirepass: with(&[Secret], row("Security", ("requirepass", "PASSWORD"), (Kind::Secret, ""), (Scope::Server, Access::RunTime),
+    Requirepass: with(&[Secret, OfClients], row("Security", ("requirepass", "PASSWORD"), (Kind::Secret, ""), (Scope::Server, Access::RunTime),
         "Password that clients must give with AUTH or HELLO\nOther users of the machine can see the command line: prefer --requirepass-file or the environment.")),
     ProtectedMode: common(row("Security", ("protected-mode", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
         "Without a password, refuse clients of other machines")),
     Maxclients: common(row("Network", ("maxclients", "NUMBER"), (Kind::Number { min: 1, max: u32::MAX as i64 }, "10000"), (Scope::Server, Access::RunTime),
         "Maximum number of clients")),
-    Timeout: row("Network", ("timeout", "SECONDS"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Server, Access::RunTime),
-        "Close clients that have been idle for this many seconds; 0 disables this\nSubscribers, monitors and clients that are blocked or wait for a reply stay connected."),
-    TcpKeepalive: row("Network", ("tcp-keepalive", "SECONDS"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "300"), (Scope::Server, Access::RunTime),
-        "Seconds between TCP keepalive probes; 0 disables them\nA change applies to new connections."),
+    Timeout: with(&[OfClients], row("Network", ("timeout", "SECONDS"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "0"), (Scope::Server, Access::RunTime),
+        "Close clients that have been idle for this many seconds; 0 disables this\nSubscribers, monitors and clients that are blocked or wait for a reply stay connected.")),
+    TcpKeepalive: with(&[OfClients], row("Network", ("tcp-keepalive", "SECONDS"), (Kind::Number { min: 0, max: i32::MAX as i64 }, "300"), (Scope::Server, Access::RunTime),
+        "Seconds between TCP keepalive probes; 0 disables them\nA change applies to new connections.")),
     TcpBacklog: row("Network", ("tcp-backlog", "NUMBER"), (Kind::Number { min: 1, max: 65_535 }, "511"), (Scope::Server, Access::Start),
         "Maximum number of connections that wait to be accepted"),
     Workers: common(row("Network", ("workers", "NUMBER"), (Kind::Number { min: 0, max: 256 }, "0"), (Scope::Server, Access::Start),
@@ -133,16 +145,16 @@ table! {
         "Longest time to connect to a node, handshake included"),
     ProtoMaxBulkLen: row("Limits of a request", ("proto-max-bulk-len", "SIZE"), (Kind::Size { min: 1 << 20, max: BULK_BYTES_MAX }, "512mb"), (Scope::Shared, Access::RunTime),
         "Largest argument and largest value\nMust be the same on coordinators and nodes."),
-    ClientQueryBufferLimit: row("Limits of a request", ("client-query-buffer-limit", "SIZE"), (Kind::Size { min: 1 << 20, max: REQUEST_BYTES_MAX }, "1gb"), (Scope::Server, Access::RunTime),
-        "Largest request; a client that sends a larger one is closed"),
-    ClientOutputBufferLimit: row("Limits of a request", ("client-output-buffer-limit", "LIMITS"), (Kind::OutputLimits, OUTPUT_LIMITS), (Scope::Server, Access::RunTime),
-        "Close clients that do not read their replies\nWritten as in Redis: `normal HARD SOFT SECONDS` closes a client at once above HARD bytes, or after SECONDS above SOFT; 0 is no limit. In any case a client with 1 MB of unread replies gets no further requests executed; up to 256 MB of requests are read ahead, then it is closed. What MONITOR and client-side caching send to a client may grow to 64 MB."),
+    ClientQueryBufferLimit: with(&[OfClients], row("Limits of a request", ("client-query-buffer-limit", "SIZE"), (Kind::Size { min: 1 << 20, max: REQUEST_BYTES_MAX }, "1gb"), (Scope::Server, Access::RunTime),
+        "Largest request; a client that sends a larger one is closed")),
+    ClientOutputBufferLimit: with(&[OfClients], row("Limits of a request", ("client-output-buffer-limit", "LIMITS"), (Kind::OutputLimits, OUTPUT_LIMITS), (Scope::Server, Access::RunTime),
+        "Close clients that do not read their replies\nWritten as in Redis: `normal HARD SOFT SECONDS` closes a client at once above HARD bytes, or after SECONDS above SOFT; 0 is no limit. In any case a client with 1 MB of unread replies gets no further requests executed; up to 256 MB of requests are read ahead, then it is closed. What MONITOR and client-side caching send to a client may grow to 64 MB.")),
     MaxmemoryClients: row("Memory", ("maxmemory-clients", "SIZE"), (Kind::SizeOrPercent, "0"), (Scope::Server, Access::RunTime),
         "Memory for the buffers of all clients together; 0 is no limit\nA size (256mb), or a percentage (5%) of maxmemory; where maxmemory is 0, and on a coordinator, of the memory that the process may use. Default: 20 % of the cgroup's limit, or of the memory available at start; the coordinator and the nodes of one process share that. Requests, replies and queued commands count; above the limit, the clients with the largest buffers are closed."),
     PipelineMax: row("Nodes behind a coordinator", ("pipeline-max", "NUMBER"), (Kind::Number { min: 1, max: 1_000_000 }, "1024"), (Scope::Coordinator, Access::RunTime),
         "Requests of one client that may be in flight at nodes\nFurther requests of that client stay unread meanwhile."),
-    GatherMax: row("Nodes behind a coordinator", ("gather-max", "SIZE"), (Kind::Size { min: 1 << 10, max: 1 << 30 }, "64mb"), (Scope::Coordinator, Access::RunTime),
-        "Largest size of the values that one command gathers from several nodes\nFor SINTER, ZUNIONSTORE, BITOP, PFCOUNT, SORT and similar commands: the coordinator fetches the values and computes the result. A command that needs more gets an error. Keys in one slot (with a {tag}) need no gathering."),
+    GatherMax: with(&[OfClients], row("Nodes behind a coordinator", ("gather-max", "SIZE"), (Kind::Size { min: 1 << 10, max: 1 << 30 }, "64mb"), (Scope::Coordinator, Access::RunTime),
+        "Largest size of the values that one command gathers from several nodes\nFor SINTER, ZUNIONSTORE, BITOP, PFCOUNT, SORT and similar commands: the coordinator fetches the values and computes the result. A command that needs more gets an error. Keys in one slot (with a {tag}) need no gathering.")),
     ForgetNodeAfter: row("Cluster", ("forget-node-after", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "900"), (Scope::Coordinator, Access::RunTime),
         "How many seconds to show a lost node as down\nIts slots move to other nodes in any case. It is forgotten earlier when it comes back, when another node takes its address, or when it was shut down. The leader's value counts for the whole cluster."),
     DrainTimeout: row("Cluster", ("drain-timeout", "SECONDS"), (Kind::Number { min: 0, max: 86_400 }, "0"), (Scope::Node, Access::RunTime),
@@ -155,7 +167,7 @@ table! {
     IoThreads: no_flag(fixed("io-threads", Kind::Number { min: 1, max: 256 }, "1")),
     ClusterEnabled: no_flag(fixed("cluster-enabled", Kind::Bool, "no")),
     Loglevel: no_flag(config("loglevel", Kind::Choice(crate::logging::LEVELS), "notice")),
-    LatencyTrackingInfoPercentiles: no_flag(config("latency-tracking-info-percentiles", Kind::Form(percentiles), "50 99 99.9")),
+    LatencyTrackingInfoPercentiles: with(&[OfClients], no_flag(config("latency-tracking-info-percentiles", Kind::Form(percentiles), "50 99 99.9"))),
     Hz: no_flag(Param { effect: Effect::None("timers drive expiry and maintenance"), ..config("hz", Kind::Form(hz), "10") }),
     HashMaxListpackEntries: no_flag(encoding(("hash-max-listpack-entries", "hash-max-ziplist-entries"), "512")),
     HashMaxListpackValue: no_flag(Param { kind: Kind::Size { min: 0, max: i64::MAX as u64 }, ..encoding(("hash-max-listpack-value", "hash-max-ziplist-value"), "64") }),
@@ -171,8 +183,8 @@ table! {
         "Maximum number of commands that SLOWLOG keeps"),
     LatencyMonitorThreshold: row("Monitoring", ("latency-monitor-threshold", "NUMBER"), (Kind::Number { min: 0, max: i64::MAX }, "0"), (Scope::Node, Access::RunTime),
         "Milliseconds from which LATENCY keeps an event; 0 disables this"),
-    LatencyTracking: row("Monitoring", ("latency-tracking", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
-        "Keep latency histograms for each command"),
+    LatencyTracking: with(&[OfClients], row("Monitoring", ("latency-tracking", "yes|no"), (Kind::Bool, "yes"), (Scope::Server, Access::RunTime),
+        "Keep latency histograms for each command")),
     StatsSampleEvery: row("Monitoring", ("stats-sample-every", "NUMBER"), (Kind::Number { min: 0, max: 1_000_000 }, "256"), (Scope::Node, Access::RunTime),
         "Sample one access in this many for statistics; 1 samples all, 0 none\nFor hot keys and for the statistics by prefix. Each sample counts as that many accesses."),
     StatsCurve: row("Monitoring", ("stats-curve", "yes|no"), (Kind::Bool, "yes"), (Scope::Node, Access::RunTime),
@@ -192,10 +204,10 @@ table! {
         "After SIGTERM, a server serves on until the cluster can do without it: yes or no\nFor tools that restart one server although another is down, as Kubernetes does. The server stops all the same if all running servers are told to, if it cannot serve for 10 seconds, or at a second signal.")),
     Aclfile: row("Security", ("aclfile", "FILE"), (Kind::Text, ""), (Scope::Server, Access::Start),
         "File with users, in lines such as `user app on >password ~app:* +@all`\nACL LOAD reads it again, and ACL SAVE replaces it. Unless the file defines the user `default`, that user has the password of --requirepass."),
-    AcllogMaxLen: row("Security", ("acllog-max-len", "N"), (Kind::Number { min: 0, max: i64::MAX }, "128"), (Scope::Server, Access::RunTime),
-        "Maximum number of entries that ACL LOG keeps"),
-    AclPubsubDefault: row("Security", ("acl-pubsub-default", "RULE"), (Kind::Choice(NewChannels::NAMES), "resetchannels"), (Scope::Server, Access::RunTime),
-        "Channels of a new user: allchannels, or resetchannels for none"),
+    AcllogMaxLen: with(&[OfClients], row("Security", ("acllog-max-len", "N"), (Kind::Number { min: 0, max: i64::MAX }, "128"), (Scope::Server, Access::RunTime),
+        "Maximum number of entries that ACL LOG keeps")),
+    AclPubsubDefault: with(&[OfClients], row("Security", ("acl-pubsub-default", "RULE"), (Kind::Choice(NewChannels::NAMES), "resetchannels"), (Scope::Server, Access::RunTime),
+        "Channels of a new user: allchannels, or resetchannels for none")),
     Compression: row("Memory", ("compression", "yes|no"), (Kind::Bool, "yes"), (Scope::Node, Access::RunTime),
         "Compress cold values when memory runs short, before keys are evicted or writes refused; and snapshots\nWith no, values that are compressed already stay so until they are used and there is room."),
     SnapshotDir: common(row("Memory", ("snapshot-dir", "DIR"), (Kind::Text, ""), (Scope::Node, Access::Start),
@@ -258,8 +270,8 @@ table! {
         "With nosave, Ctrl-C writes no final snapshot\nThe options now and force have no effect."),
     ShutdownOnSigterm: row("Memory", ("shutdown-on-sigterm", "OPTIONS"), (Kind::Form(shutdown_options), "default"), (Scope::Server, Access::RunTime),
         "With nosave, SIGTERM writes no final snapshot\nThe options now and force have no effect."),
-    ExportFieldTtls: row("Memory", ("export-field-ttls", "CHOICE"), (Kind::Choice(&FieldTtls::NAMES), "refuse"), (Scope::Server, Access::RunTime),
-        "How hash fields with a TTL are exported: redis, valkey, drop or refuse\nRedis and Valkey have no common format for them. It applies to `redis-cli --rdb`, and to `larder export` without --field-ttls."),
+    ExportFieldTtls: with(&[OfClients], row("Memory", ("export-field-ttls", "CHOICE"), (Kind::Choice(&FieldTtls::NAMES), "refuse"), (Scope::Server, Access::RunTime),
+        "How hash fields with a TTL are exported: redis, valkey, drop or refuse\nRedis and Valkey have no common format for them. It applies to `redis-cli --rdb`, and to `larder export` without --field-ttls.")),
     ExportStreamFormat: row("Memory", ("export-stream-format", "CHOICE"), (Kind::Choice(&StreamFormat::NAMES), "refuse"), (Scope::Shared, Access::RunTime),
         "For whom streams with fields of a few rare lengths are exported: old, new or refuse\nRedis 8.8 and Valkey 9.1 read only the new format of these, earlier versions only the old one. It applies to `redis-cli --rdb`, to `larder export` without --stream-format, and to DUMP."),
     TlsPort: with(&[OfMember], row("TLS", ("tls-port", "PORT"), (Kind::Number { min: 0, max: 65_535 }, "0"), (Scope::Server, Access::RunTime),

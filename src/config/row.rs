@@ -27,6 +27,8 @@ pub(crate) enum Trait {
     AddsUp,
     /// It describes a machine or its disk rather than the cache, so a backup leaves it out.
     OfMachine,
+    /// It applies to clients, whichever server they use. So a cluster stores it, although each member has its own value.
+    OfClients,
     /// It is an address, in which the members of one process differ.
     OfMember,
     /// Its value must not be logged.

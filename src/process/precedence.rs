@@ -29,7 +29,7 @@ pub(super) fn read(main: &Server, options: &Options, plan: &Plan) -> Result<()> 
         Some((param.name.to_owned(), param.normalize(text).ok()?))
     };
     // Each machine keeps its own `maxmemory`, which must not become that of the others.
-    let params = PARAMS.iter().filter(|it| it.is_of_cluster() && !Setting::Maxmemory.is(it));
+    let params = PARAMS.iter().filter(|it| it.may_be_stored() && !Setting::Maxmemory.is(it));
     let given = Given {
         settings: params.filter(|param| !is_default(param)).filter_map(value).collect(),
         users: main.users.text(),

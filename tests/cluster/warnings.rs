@@ -77,8 +77,9 @@ fn nodes_with_different_policies() {
 #[test]
 fn a_node_without_a_password_behind_a_coordinator_with_one() {
     let screens = Screens::start(1, &[]);
-    let (guarded, node) = (&screens.follower, &screens.nodes[0].server);
-    assert_eq!(guarded.server.conn().cmd("CONFIG SET requirepass secret"), ok());
+    let flags = [&METRICS[..], &["--requirepass", "secret"]].concat();
+    let guarded = &screens.home.coordinator(&[&screens.authority.control], &flags);
+    let node = &screens.nodes[0].server;
     let text = format!("the node at {} has none, so anybody on a node's machine", node.addr);
     wait_warned(&guarded.server, "open_node", &text);
     wait_status(guarded, Some("secret"), 0, &text);

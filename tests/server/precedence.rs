@@ -2,6 +2,7 @@
 
 use super::types::run;
 use super::*;
+use crate::util::http::get_as;
 
 fn restart(site: &Site, servers: &mut [Server; 3], at: usize, flags: &str) {
     assert!(servers[at].terminate().success(), "{}", servers[at].stderr());
@@ -122,4 +123,87 @@ fn changed_and_safer_flags_win_over_stored_settings() {
     let servers = start();
     site.wait_even(&[1, 2, 3]);
     assert_stored(&mut servers[0].conn(), 2000);
+}
+
+#[test]
+fn a_password_of_config_set_holds_on_all_servers_until_a_flag_changes() {
+    let site = Site::new();
+    let start = |number, password: &str| {
+        site.machine(number, &format!("--requirepass {password} --metrics @{number}:9000"))
+    };
+    let mut servers = [1, 2, 3].map(|number| start(number, "one")).map(Starting::ready);
+    let assert_only = |servers: &[Server], valid: &str, revoked: &str| {
+        assert_eq!([valid, revoked].map(|login| admitting(servers, login)), [3, 0]);
+        for number in 1..=3 {
+            let works = |login| site.node(number, 0).cmd(&format!("AUTH {login}")) == ok();
+            assert_eq!([valid, revoked].map(works), [true, false]);
+            let metrics = format!("{}:9000", site.host(number));
+            let status = |it| get_as(&metrics, "/stats.json", &format!("default:{it}")).status;
+            assert_eq!([valid, revoked].map(status), [200, 401]);
+        }
+    };
+    let conn = &mut servers[0].conn();
+    run(conn, "AUTH one");
+    run(conn, "CONFIG SET requirepass two lfu-log-factor 4");
+    assert_only(&servers, "two", "one");
+    let stored = conn.cmd("LARDER SETTINGS");
+    assert_eq!(Vec::from_iter(stored.items().iter().map(Value::text)), ["lfu-log-factor", "4"]);
+    store(conn, 100);
+
+    assert!(servers[2].terminate().success());
+    run(conn, "CONFIG SET requirepass three");
+    servers[2] = start(3, "one").ready();
+    wait_for("the server has joined", || {
+        let status = site.run(&format!("cluster status {} --json -a three", site.addr(3))).out;
+        let rows = machines(&serde_json::from_str(&status).unwrap_or_default());
+        rows.iter().filter(|row| row.ends_with("up 1 1 1")).count() == 3
+    });
+    assert_only(&servers, "three", "one");
+    assert_stored(conn, 100);
+
+    let node = &mut site.node(2, 0);
+    run(node, "AUTH three");
+    run(node, "CONFIG SET requirepass four");
+    assert_only(&servers, "four", "three");
+    let replies = ["MULTI", "CONFIG SET requirepass five", "EXEC"].map(|line| conn.cmd(line));
+    assert_eq!(replies[2].items(), [ok()]);
+    wait_for("the password", || admitting(&servers, "five") == 3);
+
+    for (flag, valid, revoked) in [("one", "five", "one"), ("six", "six", "five")] {
+        site.run(&format!("cluster stop {} -a five", site.addr(1))).ok();
+        servers.iter_mut().for_each(|it| assert!(it.wait_exit().success()));
+        servers = [1, 2, 3].map(|number| start(number, flag)).map(Starting::ready);
+        assert_only(&servers, valid, revoked);
+    }
+    let conn = &mut servers[1].conn();
+    run(conn, "AUTH six");
+    run(conn, "CONFIG SET requirepass \"\"");
+    assert!(servers.iter().all(|it| it.conn().cmd("PING").text() == "PONG"));
+}
+
+#[test]
+fn parameters_about_clients_are_stored_like_those_of_nodes() {
+    let site = Site::new();
+    let mut servers = site.three("--timeout 500");
+    let shown = |servers: &[Server; 3], name| {
+        servers.each_ref().map(|server| setting(&mut server.conn(), name))
+    };
+    let conn = &mut servers[0].conn();
+    run(conn, "CONFIG SET timeout 600 acl-pubsub-default allchannels maxclients 700");
+    assert_eq!(shown(&servers, "timeout"), ["600"; 3]);
+    assert_eq!(shown(&servers, "acl-pubsub-default"), ["allchannels"; 3]);
+    assert_eq!(shown(&servers, "maxclients").map(|it| it == "700"), [true, false, false]);
+    for class in ["normal 5000000 0 0", "pubsub 6000000 0 0"] {
+        run(conn, &format!("CONFIG SET client-output-buffer-limit \"{class}\""));
+    }
+
+    restart(&site, &mut servers, 2, "--timeout 500");
+    assert_eq!(shown(&servers, "timeout"), ["600"; 3]);
+    for limits in shown(&servers, "client-output-buffer-limit") {
+        assert!(limits.contains("normal 5000000") && limits.contains("pubsub 6000000"), "{limits}");
+    }
+    restart(&site, &mut servers, 2, "--timeout 800");
+    assert_eq!(shown(&servers, "timeout"), ["800"; 3]);
+    assert_eq!(conn.cmd("LARDER UNSET timeout").int(), 1);
+    assert_eq!(shown(&servers, "timeout"), ["500", "500", "800"]);
 }

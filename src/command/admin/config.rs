@@ -20,8 +20,13 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(crate) fn is_own(server: &Server, param: &Param) -> bool {
     match server.role {
         Role::Node => param.scope != Scope::Coordinator,
-        // The coordinator of `larder server` times its own commands for the slow log.
-        Role::Coordinator if Setting::SlowlogLogSlowerThan.is(param) => server.process.is_server(),
+        // The coordinator of `larder server` times its own commands for SLOWLOG and LATENCY.
+        Role::Coordinator
+            if Setting::SlowlogLogSlowerThan.is(param)
+                || Setting::LatencyMonitorThreshold.is(param) =>
+        {
+            server.process.is_server()
+        }
         // Tools expect a value for these, even if no node is up.
         Role::Coordinator => param.scope != Scope::Node || param.has(Trait::NeedsDisk),
     }
@@ -90,18 +95,6 @@ pub(crate) fn changes<'a>(
         Ok((param, value))
     });
     checked.collect()
-}
-
-pub(crate) fn set(
-    cx: &mut Context<'_, '_>,
-    args: Args<'_>,
-    reply: &mut Reply<'_>,
-) -> Result<(), Error> {
-    let changes = changes(&cx.server.config, args)?;
-    check_room(cx.server, &changes, Some(cx.keyspace))?;
-    reconfigure(cx.server, changes)?;
-    reply.ok();
-    Ok(())
 }
 
 /// Sets parameters of a member, and makes them take effect. In `larder server`, those that the cluster does not store

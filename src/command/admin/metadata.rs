@@ -1,7 +1,8 @@
 //! The requests that read and edit the metadata of a cluster: users, settings and the feature level.
 
 use super::NO_MEMBER;
-use super::config::{changes, note_for_rewrite, reconfigure};
+use super::config::{changes, check_room, note_for_rewrite, reconfigure};
+use crate::acl::password_rule;
 use crate::cluster::metadata::Edit;
 use crate::command::is_logging;
 use crate::command::row::Context;
@@ -49,7 +50,7 @@ pub(crate) fn edit(
         return Ok(Some(Edit::Upgrade(LEVEL)));
     }
     if args.is(1, "UNSET") {
-        let name = |given: &[u8]| match find(given).filter(|param| param.is_of_cluster()) {
+        let name = |given: &[u8]| match find(given).filter(|param| param.may_be_stored()) {
             Some(param) => Ok(param.name.to_owned()),
             None => Err(Error::from(format!(
                 "ERR '{}' is not a parameter that a cluster stores: see LARDER SETTINGS",
@@ -59,9 +60,10 @@ pub(crate) fn edit(
         return Ok(Some(Edit::Unset(args.from(2).map(name).collect::<Result<_, _>>()?)));
     }
     let mut changes = changes(&server.config, args)?;
-    super::config::check_room(server, &changes, None)?;
+    check_room(server, &changes, None)?;
     check_features(server, &changes)?;
-    let edit = edit_of(server, &changes);
+    let is_stored = stored_by(server);
+    let edit = edit_of(server, &changes, &is_stored);
     if edit.is_none()
         && let Some(at) = changes.iter().position(|(param, _)| Setting::Requirepass.is(param))
         && let Some(coordinator) =
@@ -77,7 +79,7 @@ pub(crate) fn edit(
         return Ok(Some(Edit::Users(password_change(password))));
     }
     if edit.is_some() {
-        changes.retain(|(param, _)| !param.is_of_cluster());
+        changes.retain(|(param, _)| !is_stored(param));
         // If ACL defines the user `default`, the password is refused at once.
         let is_late = |param: &Param| {
             matches!(param.kind, Kind::Secret)
@@ -104,12 +106,25 @@ pub(crate) fn check_features(server: &Server, changes: &[(&Param, &str)]) -> Res
     Ok(())
 }
 
-/// Returns the edit that stores the values of a CONFIG SET, if the cluster is to store any.
-fn edit_of(server: &Server, changes: &[(&Param, &str)]) -> Option<Edit> {
-    if server.role == Role::Node || server.cluster_handle().is_none() {
-        return None;
+/// Returns the test whether the cluster stores a parameter that CONFIG SET changes at this member.
+fn stored_by(server: &Server) -> impl Fn(&Param) -> bool + use<> {
+    let is_coordinator = server.role == Role::Coordinator && server.cluster_handle().is_some();
+    // A lone server has all clients itself, and forgets these parameters at a restart, as Redis does.
+    let has_shared_clients = server.metadata.supports(Feature::ClusterWideCommands)
+        && !server.process.is_alone()
+        && (is_coordinator || server.process.is_server());
+    move |param| {
+        is_coordinator && param.is_of_cluster() || has_shared_clients && param.is_of_clients()
     }
-    let stored = changes.iter().filter(|(param, _)| param.is_of_cluster());
+}
+
+/// Returns the edit that stores the values of a CONFIG SET, if the cluster is to store any.
+fn edit_of(
+    server: &Server,
+    changes: &[(&Param, &str)],
+    is_stored: impl Fn(&Param) -> bool,
+) -> Option<Edit> {
+    let stored = changes.iter().filter(|(param, _)| is_stored(param));
     // Applications turn saving off when they connect. That must not override the nodes' flags for good.
     let ends_saving = |(param, value): &(&Param, &str)| {
         let is_idle =
@@ -117,9 +132,16 @@ fn edit_of(server: &Server, changes: &[(&Param, &str)]) -> Option<Edit> {
         (Setting::Save.is(param) && value.is_empty() || is_idle)
             && !server.metadata.current().settings.contains_key(param.name)
     };
-    let values = stored.clone().map(|(param, value)| {
-        let normal = param.is_uniform().then(|| param.normalize(value).ok()).flatten();
-        (param.name.to_owned(), normal.unwrap_or_else(|| (*value).to_owned()))
+    let values = stored.clone().map(|&(param, value)| {
+        let normal = match param.kind {
+            Kind::Secret => Some(password_rule(value)),
+            // The classes that the value leaves out keep their limits.
+            Kind::OutputLimits => {
+                param.normalize(&format!("{} {value}", server.config.get(param))).ok()
+            }
+            _ => param.is_uniform().then(|| param.normalize(value).ok()).flatten(),
+        };
+        (param.name.to_owned(), normal.unwrap_or_else(|| value.to_owned()))
     });
     (!stored.clone().all(ends_saving)).then(|| Edit::Set(values.collect()))
 }
@@ -130,10 +152,14 @@ pub(crate) fn config_set(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let changes = changes(&cx.server.config, args)?;
+    let mut changes = changes(&cx.server.config, args)?;
     check_features(cx.server, &changes)?;
-    let edit = edit_of(cx.server, &changes);
-    super::config::set(cx, args, reply)?;
+    check_room(cx.server, &changes, Some(cx.keyspace))?;
+    let is_stored = stored_by(cx.server);
+    let edit = edit_of(cx.server, &changes, &is_stored);
+    changes.retain(|(param, _)| !(Setting::Requirepass.is(param) && is_stored(param)));
+    reconfigure(cx.server, changes)?;
+    reply.ok();
     // This is part of a transaction, which has reached the nodes, and cannot wait for the leader.
     drop(edit.map(|edit| cx.server.metadata.submit(edit)));
     Ok(())

@@ -1,6 +1,7 @@
 //! What each edit makes of the metadata, and when the leader refuses it.
 
 use super::roll::Roll;
+use crate::acl::Change;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
 use crate::config::{ExemptUse, Setting, asks_for_log, find, format_size};
 use crate::feature::{LEVEL, LEVEL_MIN};
@@ -51,18 +52,15 @@ pub(crate) fn edited(
         Edit::Upgrade(level) => next.stamp.level = level,
         Edit::Seed(_) if current.users.is_some() => return Ok(None),
         Edit::Seed(text) => set_users(&mut next, &text)?,
-        Edit::Users(change) => {
-            let changed = change.apply(&current.users_text(), crate::command::entries());
-            let (text, deleted) = changed.map_err(|error| error.text().into_owned())?;
-            if !text.is_empty() || current.users.is_some() {
-                set_users(&mut next, &text)?;
-            }
-            removed = deleted;
-        }
+        Edit::Users(change) => removed = change_users(&mut next, &change)?,
         Edit::Set(values) => {
             let mut uses: Vec<_> = roll.exempt_uses().collect();
             uses.retain(|_| ExemptUse::outlasts(values.iter().map(|(name, _)| name.as_str())));
             for (name, value) in values {
+                if name == Setting::Requirepass.param().name {
+                    change_users(&mut next, &Change::password(&value))?;
+                    continue;
+                }
                 check(&name, &value, roll, &uses).map_err(|reason| {
                     format!(
                         "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
@@ -110,6 +108,16 @@ pub(crate) fn edited(
     next.receipts.insert(0, Receipt { id, removed });
     next.receipts.truncate(RECEIPTS_MAX);
     Ok(Some(next))
+}
+
+/// Returns how many users the change has deleted.
+fn change_users(metadata: &mut Metadata, change: &Change) -> Result<u64, String> {
+    let changed = change.apply(&metadata.users_text(), crate::command::entries());
+    let (text, deleted) = changed.map_err(|error| error.text().into_owned())?;
+    if !text.is_empty() || metadata.users.is_some() {
+        set_users(metadata, &text)?;
+    }
+    Ok(deleted)
 }
 
 fn set_users(metadata: &mut Metadata, text: &str) -> Result<(), String> {

@@ -74,7 +74,7 @@ pub(crate) struct Replica {
 impl Replica {
     /// Creates the state of a member without metadata.
     pub(crate) fn new(server: Arc<Server>) -> Self {
-        let params = PARAMS.iter().filter(|it| it.is_of_cluster() && is_own_parameter(&server, it));
+        let params = PARAMS.iter().filter(|it| it.may_be_stored() && is_own_parameter(&server, it));
         let own_values = params.map(|param| (param, server.config.get(param))).collect();
         let own_users = server.users.text();
         let is_seeded = own_users.is_empty() || server.role == Role::Node;

@@ -12,13 +12,19 @@ fn settings_reach_later_and_restarted_members_until_they_are_unset() {
     let mut cluster = Cluster::start_with(1, 1);
     let (authority, follower) = (&cluster.authority().server, &cluster.coordinators[1].server);
     let epoch = cluster.authority().overview()["epoch"].clone();
-    done(follower, &["CONFIG SET maxmemory-policy noeviction proto-max-bulk-len 2mb timeout 900"]);
+    done(
+        follower,
+        &["CONFIG SET maxmemory-policy noeviction proto-max-bulk-len 2mb maxclients 900"],
+    );
     assert_eq!(cluster.authority().overview()["epoch"], epoch, "a new table would cancel WATCH");
     assert_eq!(parameter(authority, "proto-max-bulk-len"), "2097152");
-    assert_eq!([authority, follower].map(|one| parameter(one, "timeout")), ["0", "900"]);
+    assert_eq!(
+        [authority, follower].map(|one| parameter(one, "maxclients") == "900"),
+        [false, true]
+    );
     refused(follower, &["CONFIG SET maxmemory-policy nonsense"], "CONFIG SET failed");
     refused(follower, &["CONFIG SET save \"60 1\""], "--snapshot-dir");
-    refused(follower, &["LARDER UNSET timeout"], "not a parameter that a cluster stores");
+    refused(follower, &["LARDER UNSET maxclients"], "not a parameter that a cluster stores");
     done(follower, &["CONFIG SET save \"\""]);
     assert_eq!(served(follower, &["LARDER SETTINGS"]).pairs().len(), 2);
 
