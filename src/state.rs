@@ -13,6 +13,7 @@ pub(crate) mod hotkeys;
 mod intake;
 mod leases;
 mod lifecycle;
+mod listings;
 mod local;
 mod metadata;
 mod node;
@@ -29,6 +30,7 @@ pub(crate) use blocking::awaited::Awaited;
 pub(crate) use blocking::waiters::{Need, Notice, Position, Request, Waiter, Waiters};
 pub(crate) use blocking::{BlockingRequest, Layout};
 pub(crate) use channels::Shortcut;
+pub(crate) use channels::home;
 pub(crate) use channels::outbox::{HANDED_BACK, Message, Publications, Receipt, Unconfirmed};
 pub(crate) use channels::topic::{Publication, Subscription, Topic};
 pub(crate) use channels::topic::{is_like_events, is_of_each_node, is_of_events};
@@ -415,6 +417,12 @@ impl Server {
             Topic::Shard => true,
         };
         self.member().is_some() && !is_of_node && !client.connection_state.is_coordinator()
+    }
+
+    /// Returns whether one node publishes the messages of all channels, and KEYS and DBSIZE see one moment of all nodes.
+    pub(crate) fn has_one_order(&self) -> bool {
+        self.metadata.supports(Feature::OneOrderOfMessages)
+            && self.config.choice_of::<Atomicity>(Setting::Atomicity) == Atomicity::Strict
     }
 
     /// Returns where a client's subscription is kept.

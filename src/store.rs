@@ -31,6 +31,7 @@ mod journal;
 mod key_sample;
 mod keyspace;
 mod large;
+mod listing;
 mod meta;
 mod moment;
 mod names;
@@ -78,6 +79,7 @@ pub(crate) use keyspace::{Bound, Glimpse, Leaves, Patch, Stored, UndoLog, Visito
 pub use keyspace::{Keyspace, LockSet};
 pub(crate) use keyspace::{RandomKey, SlotCursor};
 pub(crate) use large::allocated;
+pub(crate) use listing::Listing;
 pub(crate) use moment::Moment;
 pub(crate) use names::{Affected, Bulk, Names};
 pub(crate) use object::AnyObject;

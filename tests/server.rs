@@ -23,6 +23,8 @@ mod imports;
 mod lasting;
 mod lifecycle;
 mod machines;
+mod messages;
+mod moments;
 mod order;
 mod outages;
 mod pipelines;

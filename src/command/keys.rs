@@ -2,7 +2,7 @@
 
 use super::options::{db_below, has_one_db, key};
 use super::row::Context;
-use super::row::Walk;
+use super::row::{Start, Walk};
 use super::slot_scan::SlotScan;
 use super::types::elements::{NOT_HASH, scan_cursor};
 use super::walk::{Collect, KeyScan, Position, Random, at_once};
@@ -215,16 +215,17 @@ pub(super) fn copy_growth(_: &Server, keyspace: &mut Keyspace<'_>, args: Args<'_
     keyspace.outline(args.at(1), Access::Measure).map_or(0, |view| view.charged)
 }
 
-pub(super) fn keys_walk(_: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {
-    Ok(Box::new(KeyScan::new(Position::Store(ScanCursor::default()), Collect::keys(args.at(1)))))
-}
-
+/// KEYS while all shards are locked. Otherwise, `listing.rs` executes it.
 pub(super) fn keys(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    at_once(keys_walk, cx, args, reply)
+    let start: Start = |_, args| {
+        let position = Position::Store(ScanCursor::default());
+        Ok(Box::new(KeyScan::new(position, Collect::keys(args.at(1)))))
+    };
+    at_once(start, cx, args, reply)
 }
 
 pub(super) fn scan_walk(cx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Box<dyn Walk>, Error> {

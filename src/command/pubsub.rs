@@ -3,12 +3,13 @@
 use super::admin::larder::check_coordinator;
 use super::cluster::is_used_as_replica;
 use super::options::int;
-use super::row::Context;
+use super::row::{Command, Context};
 use super::types::streams::groups::wrong_subcommand;
 use crate::cluster::{now_ms, slot_of};
 use crate::glob::{Pattern, matches};
 use crate::resp::{Args, Error, Proto, Reply};
-use crate::state::{Exposure, Publication, Publications, Server, Session, Topic};
+use crate::spec::Route;
+use crate::state::{Exposure, Publication, Publications, Server, Session, Topic, home};
 use crate::store::tentative;
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::SeqCst;
@@ -16,6 +17,18 @@ use std::sync::atomic::Ordering::SeqCst;
 /// The coordinator repeats its request, here or at the next primary.
 const SWITCHING: Error = Error::new("BUSY this node is handing its slots to its standby");
 const NOT_PRIMARY: Error = Error::new("TRYAGAIN this node is no primary just now");
+
+/// Returns the kind of channel to which PUBLISH or SPUBLISH sends.
+#[inline]
+pub(crate) fn channel_topic(row: &Command) -> Topic {
+    if row.routing_keys().is_none() { Topic::Channel } else { Topic::Shard }
+}
+
+/// Returns the slot whose node should execute a request, if that is PUBLISH or SPUBLISH.
+#[inline]
+pub(crate) fn channel_slot(row: &Command, args: Args<'_>) -> Option<u16> {
+    (row.route == Route::Channel).then(|| home::publishing_slot(channel_topic(row), args.at(1)))
+}
 
 /// Confirms a subscription or its end; `name` is `None` if there was no subscription to end.
 pub(crate) fn confirm(reply: &mut Reply<'_>, what: &str, name: Option<&[u8]>, count: usize) {
@@ -138,6 +151,22 @@ fn hold_back(cx: &Context<'_, '_>, topic: Topic, args: Args<'_>, reply: &mut Rep
     is_held
 }
 
+/// Returns whether a node of a cluster has to leave a message to another one.
+fn is_for_other_node(cx: &Context<'_, '_>, channel: &[u8]) -> bool {
+    // A coordinator may have chosen either node (`state/channels/home.rs`).
+    let is_chosen = cx.session.is_routed() && !cx.session.execution.in_script;
+    cx.server.member().is_some_and(|own| match is_chosen {
+        true => !home::slots(Topic::Channel, channel).into_iter().any(|slot| own.has_slot(slot)),
+        false => !own.has_slot(home::publishing_slot(Topic::Channel, channel)),
+    })
+}
+
+/// Returns what PUBLISH would return, if this node of a cluster has the channel's own slot. Other nodes may not know.
+pub(super) fn known_receivers(server: &Server, channel: &[u8]) -> Option<u64> {
+    let is_known = server.member().is_some_and(|own| own.has_slot(slot_of(channel)));
+    is_known.then(|| server.channels.receivers(Topic::Channel, channel, matches))
+}
+
 pub(super) fn publish(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -148,16 +177,17 @@ pub(super) fn publish(
     }
     let (channel, message) = (args.at(1), args.at(2));
     // On a cluster's node, scripts and transactions may use channels of other nodes. They cannot wait for these, so the
-    // reply counts nobody. Their connection waits, before it sends that reply.
-    if cx.session.execution.in_exec
-        && cx.server.member().is_some_and(|own| !own.has_slot(slot_of(channel)))
-    {
-        let publications = cx.session.at_node.publications.get_or_insert_default();
-        publications.send(&cx.server.relayed.outbox, channel, message)?;
-        if !cx.session.is_paused() {
-            cx.session.pause(Publications::PAUSE);
+    // reply counts only subscribers that this node knows. Their connection waits, before it sends that reply.
+    if cx.session.execution.in_exec && is_for_other_node(cx, channel) {
+        let receivers = known_receivers(cx.server, channel);
+        if receivers != Some(0) {
+            let publications = cx.session.at_node.publications.get_or_insert_default();
+            publications.send(&cx.server.relayed.outbox, channel, message)?;
+            if !cx.session.is_paused() {
+                cx.session.pause(Publications::PAUSE);
+            }
         }
-        reply.int(0);
+        reply.int(receivers.unwrap_or(0) as i64);
         return Ok(());
     }
     // The nodes of a fixed list do not know each other, so there the coordinator of the script passes it on.
@@ -199,6 +229,13 @@ pub(super) fn spublish_all(server: &Server, channel: &[u8], bodies: &[&[u8]]) ->
     server.channels.publish_all((Topic::Shard, channel), bodies, matches)
 }
 
+/// Returns whether PUBSUB leaves a channel to the node of its own slot. The node of the home slot has the same subscribers,
+/// which a sum over all nodes would count twice.
+fn is_shown_elsewhere(server: &Server, topic: Topic, name: &[u8]) -> bool {
+    let [slot, other] = home::slots(topic, name);
+    server.member().is_some_and(|own| own.has_slot(other) && !own.has_slot(slot))
+}
+
 fn list(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -212,6 +249,7 @@ fn list(
     let (mut names, counts) =
         (cx.server.channels.names(topic), !is_used_as_replica(cx.server, cx.session));
     names.retain(|name| counts && pattern.as_ref().is_none_or(|pattern| pattern.matches(name)));
+    names.retain(|name| !is_shown_elsewhere(cx.server, topic, name));
     reply.array(names.len());
     names.iter().for_each(|name| reply.bulk(name));
     Ok(())
@@ -221,6 +259,7 @@ fn count(cx: &mut Context<'_, '_>, args: Args<'_>, reply: &mut Reply<'_>, topic:
     reply.array(2 * (args.len() - 2));
     let counts = !is_used_as_replica(cx.server, cx.session);
     for name in args.from(2) {
+        let counts = counts && !is_shown_elsewhere(cx.server, topic, name);
         reply.bulk(name);
         reply.int(if counts { cx.server.channels.count(topic, name) as i64 } else { 0 });
     }

@@ -6,7 +6,6 @@ use super::admin::{latency, leaving, metadata};
 use super::admin::{saving, server, slowlog, stop, voters};
 use super::columns::{Across, Action, Check, Outage, Runner, SearchCommand};
 use super::index::Index;
-use super::pubsub;
 use super::row::{About, Command, Run, Runs, all_with, row};
 use super::row::{Burst, Combine, Follow, Growth, Handler, Start, Wait};
 use super::scripting::{functions, libraries, scripts, trial};
@@ -19,6 +18,7 @@ use super::types::{hash_expiry, hashes, sets, strings};
 use super::types::{zset_algebra, zset_ranges, zsets};
 use super::{clients, cluster, connection, expire, hotkeys, introspect, keys};
 use super::{databases, dump, export, parcel, purge};
+use super::{listing, pubsub};
 use super::{replicas, tracking, transactions, users};
 use super::{search, sentinel};
 use crate::spec::flag::*;
@@ -530,7 +530,7 @@ pub static COMMANDS: &[Command] = &[
     on(&[ALTER], keyed(("expire", -3, WRITE | FAST | NO_VALUE, "1.0.0", "key seconds [NX | XX | GT | LT]", "Sets the TTL of a key, in seconds."), Group::Generic, Keys::ONE, expire::expire)),
     on(&[ALTER], keyed(("expireat", -3, WRITE | FAST | NO_VALUE, "1.2.0", "key unix-time-seconds [NX | XX | GT | LT]", "Sets the expiry time of a key, in seconds since 1970."), Group::Generic, Keys::ONE, expire::expireat)),
     on(&[GET], keyed(("expiretime", 2, READ | NO_VALUE, "7.0.0", "key", "Returns the expiry time of a key, in seconds since 1970."), Group::Generic, Keys::ONE, expire::expiretime)),
-    walk(("keys", 2, READONLY | DANGEROUS | SLOW | TO_SHARDS | ANY_ORDER, "1.0.0", "pattern", "Lists all keys that match a pattern; SCAN does it in steps."), Group::Generic, Route::AllNodes(Merge::Concat), (keys::keys_walk, keys::keys)).does(Action::ListKeys),
+    walk(("keys", 2, READONLY | DANGEROUS | SLOW | TO_SHARDS | ANY_ORDER, "1.0.0", "pattern", "Lists all keys that match a pattern; SCAN does it in steps."), Group::Generic, Route::AllNodes(Merge::Concat), (listing::keys_walk, keys::keys)).does(Action::ListKeys),
     on(&[MODIFY], keyed(("move", 3, WRITE | NAMES_DB | FAST, "1.0.0", "key db", "Moves a key to another database."), Group::Generic, Keys::ONE, databases::move_key)),
     container(("object", -2, 0, "2.2.3", "subcommand", "Describes the value of a key."), Group::Generic, introspect::help, &[
         on(&[LOOK], keyed(("encoding", 3, READONLY | ANY_OUTPUT, "2.2.3", "key", "Returns how a value is stored."), Group::Generic, Keys::SUBCOMMAND, keys::object_encoding)),
@@ -617,7 +617,7 @@ pub static COMMANDS: &[Command] = &[
         local(("rewrite", 2, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.8.0", "", "Writes the parameters and users that have changed to the configuration file."), Group::Server, config::rewrite),
         row(("set", -4, ADMIN | DANGEROUS | NO_SCRIPT | ANYTIME | TO_NODES | ALL_OK, "2.0.0", "parameter value [parameter value ...]", "Changes parameters at run time."), Group::Server, Keys::NONE, Route::LocalAndNodes(Merge::ConfigSet), Lock::None, metadata::config_set).run_by(Runner::EditSettings).in_outage(Outage::WorksWithoutKeys),
     ]),
-    each(("dbsize", 1, READ | TO_SHARDS | AGG_SUM, "1.0.0", "", "Counts the keys of the database."), Group::Server, Route::AllNodes(Merge::Sum), server::dbsize).does(Action::CountKeys),
+    whole(("dbsize", 1, READ | TO_SHARDS | AGG_SUM, "1.0.0", "", "Counts the keys of the database."), Group::Server, Route::AllNodes(Merge::Sum), server::dbsize).does(Action::CountKeys),
     container(("debug", -2, ADMIN | DANGEROUS | LOOSE | PROTECTED | NO_SCRIPT | ANYTIME, "1.0.0", "subcommand", "Commands for tests."), Group::Server, introspect::help, &[
         whole(("compress", 2, ADMIN | PROTECTED | SLOW | NO_SCRIPT, "1.0.0", "", "Compresses all values at once with a new dictionary, even those that grow."), Group::Server, Route::AllNodes(Merge::AllOk), debug::compress),
         on(&[GET], keyed(("digest-value", -3, READONLY | ADMIN | PROTECTED | NO_SCRIPT, "5.0.0", "key [key ...]", "Returns a digest of each value, the same for equal values."), Group::Server, Keys::SUBCOMMAND_ALL, debug::digest_value)),
@@ -790,7 +790,9 @@ pub static COMMANDS: &[Command] = &[
         row(("leave", -3, ADMIN | OPERATES | NO_MULTI | NO_SCRIPT, "7.4.0", "node [FORCE]", "Removes a node, given by its address or an id prefix: it hands its slots and keys over and stops. Refused if keys would be lost, unless FORCE is given."), Group::Cluster, Keys::NONE, Route::Leader, Lock::None, leaving::leave),
         local(("libraries", -2, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "[time name code [time name code ...]]", "Sends the function libraries that a coordinator knows, and returns those of the node. Libraries without code were removed."), Group::Scripting, libraries::exchange),
         local(("link", 5, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "coordinator link generation", "Assigns a coordinator's connection to a link. Older connections of the link are closed, and their unread requests are not executed."), Group::Cluster, larder::link),
+        walk(("list", 4, ADMIN | READONLY | NO_MULTI | NO_SCRIPT | SLOW, "7.4.0", "id pattern", "Like KEYS, but lists the keys that the node had at the MOMENT with this id."), Group::Server, Route::AllNodes(Merge::Concat), (listing::list_walk, listing::refuse)),
         local(("lost", 3, ADMIN | NO_MULTI | NO_SCRIPT, "7.4.0", "keys", "Reports how many keys of slots are lost because this node had no memory for their copies."), Group::Cluster, import::lost),
+        whole(("moment", 3, ADMIN | READONLY | NO_SCRIPT, "7.4.0", "id", "Has a node keep the names that its keys have now, for LIST. Coordinators send it for KEYS, while all slots are locked."), Group::Server, Route::AllNodes(Merge::Sum), listing::moment),
         // Without WRITE, the journal records the value instead of the last piece.
         on(&[PUT], keyed(("piece", -6, ADMIN | MAY_REPLICATE | NO_MULTI | NO_SCRIPT, "7.4.0", "key number bytes <MORE | PART | LAST deadline idle-seconds>", "Takes a piece of a large value during an import, and stores the value after the last one."), Group::Generic, Keys::SUBCOMMAND, intake::piece)).does(Action::PutPiece),
         on(&[GET], keyed(("check-json", -5, ADMIN | READONLY | NO_SCRIPT, "7.4.0", "key path value [key path value ...]", "Checks a node's share of a JSON.MSET across nodes, and changes nothing."), Group::Generic, SUBCOMMAND_TRIPLES, json::set::check_mset)),

@@ -164,6 +164,52 @@ impl Collect {
         })
     }
 
+    /// Begins a step of a walk. Returns whether it may visit further keys: otherwise, earlier ones have used it up.
+    pub(super) fn begin_step(&mut self) -> bool {
+        (self.steps, self.before) = (MATCH_STEPS, self.found.bytes());
+        let is_decided = self.is_decided();
+        self.decide();
+        is_decided
+    }
+
+    /// Returns whether all keys so far have been matched.
+    pub(super) fn is_decided(&self) -> bool {
+        self.undecided.is_empty()
+    }
+
+    /// Matches a key. Returns whether the step has time for another one.
+    pub(super) fn take(&mut self, key: Str<'_>) -> bool {
+        self.add(key);
+        self.continues(0)
+    }
+
+    fn add(&mut self, key: Str<'_>) {
+        let Some(pattern) = &self.pattern else { return self.found.push(key) };
+        let mut progress = Progress::default();
+        let matched = match key {
+            // Long keys are matched later, without a lock.
+            Str::Shared(_) => None,
+            Str::Slice(key) => pattern.resume(&mut progress, key, &mut self.steps),
+        };
+        match matched {
+            Some(true) => self.found.push(key),
+            Some(false) => {}
+            None => self.undecided.push((key.to_bytes(), progress)),
+        }
+    }
+
+    /// Forgets the keys so far.
+    pub(super) fn clear(&mut self) {
+        (self.found, self.undecided) = Default::default();
+    }
+
+    /// Replies with the array of the keys that match.
+    pub(super) fn reply(&mut self, reply: &mut Reply<'_>) {
+        reply.array(self.found.count);
+        self.found.seal();
+        reply.out.append(&mut self.found.output);
+    }
+
     /// Continues to match the keys that take long.
     fn decide(&mut self) {
         while let Some((key, progress)) = self.undecided.last_mut() {
@@ -185,20 +231,8 @@ impl Visitor for Collect {
     fn visit(&mut self, visited: Glimpse<'_>) {
         self.visited += 1;
         let kind = visited.kind().name().as_bytes();
-        if self.kind.as_ref().is_some_and(|wanted| !wanted.eq_ignore_ascii_case(kind)) {
-            return;
-        }
-        let Some(pattern) = &self.pattern else { return self.found.push(visited.key) };
-        let mut progress = Progress::default();
-        let matched = match visited.key {
-            // Long keys are matched later, without a lock.
-            Str::Shared(_) => None,
-            Str::Slice(key) => pattern.resume(&mut progress, key, &mut self.steps),
-        };
-        match matched {
-            Some(true) => self.found.push(visited.key),
-            Some(false) => {}
-            None => self.undecided.push((visited.key.to_bytes(), progress)),
+        if self.kind.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(kind)) {
+            self.add(visited.key);
         }
     }
 
@@ -212,16 +246,13 @@ impl Visitor for Collect {
 impl Walk for KeyScan {
     fn step(&mut self, keyspace: &mut Keyspace<'_>) -> bool {
         let KeyScan { position, collect, cursor } = self;
-        (collect.steps, collect.before) = (MATCH_STEPS, collect.found.bytes());
-        if !collect.undecided.is_empty() {
-            collect.decide();
-        } else if !collect.is_enough() {
+        if collect.begin_step() && !collect.is_enough() {
             match position {
                 Position::Store(scan_at) => keyspace.visit_keys(scan_at, collect),
                 Position::Slots(scan) => scan.visit(keyspace, collect),
             }
         }
-        let is_done = collect.undecided.is_empty() && (position.is_end() || collect.is_enough());
+        let is_done = collect.is_decided() && (position.is_end() || collect.is_enough());
         if is_done {
             *cursor = match position {
                 Position::Store(scan_at) => scan_at.cursor(),
@@ -232,14 +263,11 @@ impl Walk for KeyScan {
     }
 
     fn reply(&mut self, reply: &mut Reply<'_>) {
-        let Collect { count, found, .. } = &mut self.collect;
-        if count.is_some() {
+        if self.collect.count.is_some() {
             reply.array(2);
             reply.bulk(self.cursor.to_string().as_bytes());
         }
-        reply.array(found.count);
-        found.seal();
-        reply.out.append(&mut found.output);
+        self.collect.reply(reply);
     }
 }
 

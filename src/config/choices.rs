@@ -45,7 +45,7 @@ choices! {
         Node = "node",
         /// Transactions, scripts, and commands with several keys except the batches of a cache.
         Transactions = "transactions",
-        /// Those, too, and a connection's writes keep their order.
+        /// All commands, and a connection's requests keep their order.
         Strict = "strict",
     }
 

@@ -9,6 +9,7 @@ mod export;
 mod flushing;
 mod killing;
 mod leaving;
+mod listing;
 mod lookups;
 mod monitors;
 mod order;
@@ -38,8 +39,8 @@ use super::router::scripts;
 use super::router::waiting::Request;
 use crate::cluster::slot_of;
 use crate::command::{
-    Context, Found, Group, Merge, Route, Runner, Runs, flag, is_used_as_replica, queued,
-    script_named,
+    Action, Context, Found, Group, Merge, Route, Runner, Runs, channel_slot, flag,
+    is_used_as_replica, queued, script_named,
 };
 use crate::config::{Setting, SyncPolicy};
 use crate::resp::{Args, ArgsBuf, Error, Reply};
@@ -331,6 +332,9 @@ impl Coordinator {
         }
         let scope =
             if found.is_single_key { Ok(Scope::OneSlot) } else { self.router.scope(found, args) };
+        if found.action == Action::ListKeys && matches!(scope, Ok(Scope::Atomic)) {
+            return self.list_keys(call, found, args);
+        }
         let is_one_node = matches!(scope, Ok(Scope::OneNode(_)));
         if !found.is_single_key
             && let Some(outcome) = self.execute_across(call, (found, args), scope)
@@ -346,7 +350,7 @@ impl Coordinator {
                 let first = found.row.keys.first(args).filter(|_| is_one_node);
                 self.forward(call, found, args, first.map(slot_of))
             }
-            Route::Channel => self.forward(call, found, args, Some(slot_of(args.at(1)))),
+            Route::Channel => self.forward(call, found, args, channel_slot(found.row, args)),
             Route::Watch => self.watch(call, found, args),
             Route::Track => self.track(call, found, args),
             Route::Subscribe => self.subscribe(call, found, args),

@@ -3,7 +3,7 @@
 
 use crate::cluster::slot_of;
 use crate::command::confinement::is_confined;
-use crate::command::{Found, Route, flag, lookup, script_named};
+use crate::command::{Found, Route, channel_slot, flag, lookup, script_named};
 use crate::resp::{Args, Error};
 use crate::server::{Call, Client, Outcome, Turn, Wait};
 use crate::state::NodeHandle;
@@ -21,7 +21,9 @@ pub(super) fn slots_of(found: Found, args: Args<'_>) -> Slots {
     if writes_all(found) {
         return Slots::All;
     }
-    found.row.keys.positions(args).map(|at| slot_of(args.at(at))).collect()
+    let keys = found.row.keys.positions(args).map(|at| slot_of(args.at(at)));
+    // A message must not overtake that of a transaction which other nodes have already committed.
+    keys.chain(channel_slot(found.row, args)).collect()
 }
 
 /// Returns the keys that requests declare, as far as they need to find them unmarked.

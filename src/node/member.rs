@@ -3,11 +3,13 @@
 use crate::cluster::{
     ClusterHandle, Entered, Fences, NodeId, Refusal, TAKEOVER_MAX_MS, now_ms, slot_of,
 };
-use crate::command::{Found, Group, Lock, Route, flag, slot_is_moving};
+use crate::command::{
+    Found, Group, Lock, Route, channel_slot, channel_topic, flag, slot_is_moving,
+};
 use crate::inspect::replication::is_standby;
 use crate::resp::{Args, Error, ErrorCode};
 use crate::server::{Server, Session, retry_soon};
-use crate::state::LOADING;
+use crate::state::{LOADING, home};
 use std::sync::Arc;
 
 pub(super) const NO_LEASE: Error =
@@ -322,10 +324,16 @@ impl Member {
         found: Found,
         args: Args<'_>,
     ) -> Result<bool, Error> {
-        let publishes = found.row.has(flag::PUBSUB | flag::MAY_REPLICATE);
+        let publishing = channel_slot(found.row, args).map(|slot| {
+            // A coordinator may have chosen either node (`state/channels/home.rs`).
+            let is_other = session.is_routed() && !self.cluster.has_slot(slot);
+            let slots = is_other.then(|| home::slots(channel_topic(found.row), args.at(1)));
+            slots.into_iter().flatten().find(|&it| self.cluster.has_slot(it)).unwrap_or(slot)
+        });
+        let publishes = publishing.is_some();
         let is_concerned = if !session.is_routed() && found.row.spec.routing_keys().is_none() {
             // The relay passes on messages for channels of other nodes.
-            publishes && self.cluster.has_slot(slot_of(args.at(1)))
+            publishing.is_some_and(|slot| self.cluster.has_slot(slot))
         } else {
             publishes || found.row.route == Route::Subscribe && !session.is_routed()
         };
@@ -335,7 +343,7 @@ impl Member {
         let (mut is_any_here, mut refused) = (false, None);
         // The second argument of PUBLISH is the message.
         for channel in args.from(1).take(if publishes { 1 } else { usize::MAX }) {
-            let slot = slot_of(channel);
+            let slot = publishing.unwrap_or_else(|| slot_of(channel));
             match self.check_slot(fences, guard, session, slot) {
                 Ok(()) => is_any_here = true,
                 Err(why) => refused = refused.or(Some((slot, why))),

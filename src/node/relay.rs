@@ -1,12 +1,12 @@
-//! Messages between the nodes of a cluster. Each channel belongs to the node of its slot, but as in Redis Cluster,
-//! clients may publish and subscribe at any node. For these clients, a node acts as a coordinator does for its own: see
-//! `coordinator/router/subscriptions.rs`. It connects to the other nodes only when that is needed for the first time.
+//! Messages between the nodes of a cluster. One node publishes to a channel (`state/channels/home.rs`), but as in
+//! Redis Cluster, clients may publish and subscribe at any node. For these clients, a node acts as a coordinator does for
+//! its own: see `coordinator/router/subscriptions.rs`. It connects to the other nodes only when that is first needed.
 //!
 //! A standby passes on reads in the same way.
 
 use super::member::{Member, uses_all_keys};
 use crate::cluster::{ClusterHandle, slot_of};
-use crate::command::{Found, Route, flag, queued};
+use crate::command::{Found, Route, channel_slot, flag, queued};
 use crate::coordinator::{Controls, Coordinator};
 use crate::resp::{Args, Error};
 use crate::server::{Call, Outcome, Queue, Server, Service, Session, retry_soon};
@@ -77,7 +77,7 @@ impl Relay {
     ) -> Option<u16> {
         let (row, view) = (found.row, self.cluster.view());
         let slot = match row.keys.first(args) {
-            _ if row.route == Route::Channel => slot_of(args.at(1)),
+            _ if let Some(slot) = channel_slot(row, args) => slot,
             // Only a request with keys needs READONLY.
             Some(key) if session.reads_replicas && session.caching.is_none() => slot_of(key),
             Some(_) => return None,
@@ -152,9 +152,7 @@ impl Relay {
         let is_relayed =
             |topic, name: &[u8]| self.server.is_relayed(&call.session.client, topic, name);
         let concerns_others = match found.row.route {
-            Route::Channel if found.row.has(flag::MAY_REPLICATE) => {
-                !self.cluster.has_slot(slot_of(args.at(1)))
-            }
+            _ if let Some(slot) = channel_slot(found.row, args) => !self.cluster.has_slot(slot),
             Route::Subscribe => args.from(1).any(|name| is_relayed(found.topic(), name)),
             // Some of the client's subscriptions may have begun in a transaction.
             Route::Unsubscribe => [Topic::Channel, Topic::Pattern]

@@ -152,6 +152,7 @@ pub(super) async fn maintain_store(server: Arc<Server>) {
         server.tracking.send_invalidations();
         server.waiters.delegated.sweep(&node.replication, now);
         node.completions.sweep(&node.replication, now);
+        node.listings.sweep(now);
         server.channels.sweep(now);
         store.fills.visit_vacant(|db, key| server.waiters.offer_fill(store, now, db, key));
         if !server.waiters.is_empty() {

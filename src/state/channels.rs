@@ -1,6 +1,7 @@
 //! Subscriptions (SUBSCRIBE and related commands), and the delivery of messages to subscribers.
 
 mod backlog;
+pub(crate) mod home;
 mod inheritance;
 pub(super) mod outbox;
 pub(super) mod topic;

@@ -7,6 +7,7 @@ use super::durability::log::Log;
 use super::durability::replication::{Kind, Notes, Replication};
 use super::durability::saves::Saves;
 use super::intake::Intake;
+use super::listings::Listings;
 use super::transactions::ledger::Ledger;
 use crate::cluster::Imports;
 use crate::config::{Config, Setting};
@@ -32,6 +33,7 @@ pub(crate) struct State<S> {
     /// Its append-only file.
     pub(crate) log: Arc<Log>,
     pub(crate) completions: Completions,
+    pub(crate) listings: Listings,
     /// How long the reads of cold values take.
     pub(crate) disk_latency: Arc<Histogram>,
     /// The reader of DEBUG MIRROR.
@@ -60,6 +62,7 @@ impl<S> State<S> {
             saves: Saves::default(),
             log,
             completions: Completions::default(),
+            listings: Listings::default(),
             mirror: Mutex::default(),
             local_coordinator: OnceLock::new(),
             store,

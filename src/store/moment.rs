@@ -3,7 +3,7 @@
 
 use super::shard::{Former, Preserver, Unwalked};
 use super::sweep::{BUCKETS_PER_STEP, Limit, ScanCursor};
-use super::{SHARDS, Shard, Store};
+use super::{Keyspace, SHARDS, Shard, Store};
 use crate::slot::SlotSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,6 +13,8 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(crate) struct Moment {
     store: Arc<Store>,
     slots: Arc<SlotSet>,
+    /// The only database that the reader needs. The walk may skip the keys of others.
+    db: Option<u8>,
     preserver: Arc<dyn Preserver>,
     /// The shard that the walk is in.
     shard: usize,
@@ -25,17 +27,26 @@ impl Moment {
         (slots, now): (SlotSet, u64),
         preserver: Arc<dyn Preserver>,
     ) -> Self {
+        Moment::within(store.clone(), &mut store.lock_all(0, now), (slots, None), preserver)
+    }
+
+    /// Takes the moment of a keyspace that has all shards locked.
+    pub(super) fn within(
+        store: Arc<Store>,
+        keyspace: &mut Keyspace<'_>,
+        (slots, db): (SlotSet, Option<u8>),
+        preserver: Arc<dyn Preserver>,
+    ) -> Self {
         // Writers look for their pause only while the journal has readers.
         store.feeds.fetch_add(1, Relaxed);
-        let (slots, mut keyspace) = (Arc::new(slots), store.lock_all(0, now));
+        let (slots, now) = (Arc::new(slots), keyspace.now);
         for index in 0..SHARDS {
             keyspace.with_shard(index, |_, shard| {
                 let unwalked = Unwalked::new(shard, (slots.clone(), now), preserver.clone());
                 shard.followers.moments.push(unwalked);
             });
         }
-        drop(keyspace);
-        Moment { store, slots, preserver, shard: 0 }
+        Moment { store, slots, db, preserver, shard: 0 }
     }
 
     /// Returns whether the walk has ended. The preserver gets no further key then.
@@ -55,10 +66,15 @@ impl Moment {
         };
         let mut cursor = ScanCursor::within(self.shard, unwalked.cursor);
         let (limit, mut wants_more) = (Limit::new(&self.store, Some(&self.slots)), true);
+        let db = self.db.filter(|&db| unwalked.has_same_keys(&shard, db));
         for _ in 0..BUCKETS_PER_STEP {
             limit.seek(&mut cursor);
             if cursor.is_end() || !wants_more {
                 break;
+            }
+            // The next key of the database may be in a slot beyond the limit.
+            if db.is_some_and(|db| !cursor.skip_to_key(&shard, db) || !limit.contains(cursor)) {
+                continue;
             }
             cursor.bucket(&mut shard, |shard, handle| {
                 if limit.has(shard.entries.key(handle))

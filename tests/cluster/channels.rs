@@ -383,6 +383,8 @@ fn no_subscriber_is_left_deaf() {
 #[test]
 fn subscribers_learn_of_a_node_that_came_and_went_while_their_coordinator_was_frozen() {
     let mut cluster = Cluster::start_with(1, 1);
+    // Otherwise the node of slot 0, which stays, publishes all messages.
+    assert_eq!(cluster.conn().cmd("CONFIG SET atomicity transactions"), ok());
     let frozen = cluster.coordinators.pop().unwrap();
     // The slot of `a` is in the half that moves, and that of `b` is not.
     let [mut moved, mut pattern, mut kept] =

@@ -237,6 +237,8 @@ fn links(cx: &mut Cx) {
                     "LARDER AWAIT 1 0 list a",
                     "LARDER AUDIENCE CHANNEL a 1",
                     "LARDER BACKLOG 7",
+                    "LARDER MOMENT 7",
+                    "LARDER LIST 7 *",
                 ],
             );
             let addr = cx.server.addr.clone();
@@ -249,6 +251,14 @@ fn links(cx: &mut Cx) {
             cx.error("LARDER LINK name link x", integer);
             cx.error("LARDER SLOTS 0 99999", integer);
             cx.ok("LARDER SLOTS 0 16383");
+            cx.ok("SET earlier 1");
+            cx.get("LARDER MOMENT 7");
+            cx.ok("RENAME earlier later");
+            let names = cx.get("LARDER LIST 7 *");
+            cx.check(names.items() == [bulk("earlier")], "the keys of the moment", &names);
+            let lost = "TRYAGAIN this node no longer has the keys of that moment: take another one";
+            cx.error("LARDER LIST 7 *", lost);
+            cx.error("LARDER MOMENT x", integer);
             let no_lease = "TRYAGAIN this coordinator has no lease: LARDER ALIVE comes first";
             cx.error("LARDER LINK name link 1", no_lease);
         }

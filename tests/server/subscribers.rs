@@ -187,7 +187,8 @@ fn subscriber(server: &Server, channel: &str) -> Conn {
 fn a_server_that_returns_late_gets_what_it_has_missed_or_closes_its_subscribers() {
     let site = Site::new();
     // With five servers, one may be frozen while another one fails.
-    let flags = "--standby-timeout 250";
+    // Under `strict`, the node of slot 0 would publish the message, and not the one that fails.
+    let flags = "--standby-timeout 250 --atomicity transactions";
     let starting = Vec::from_iter((1..=5).map(|number| site.machine(number, flags)));
     let mut servers = Vec::from_iter(starting.into_iter().map(Starting::ready));
     for has_gap in [false, true] {

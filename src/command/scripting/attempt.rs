@@ -4,12 +4,13 @@
 use super::patches;
 use crate::cluster::{Fence, slot_of};
 use crate::command::options::db;
+use crate::command::pubsub::{channel_slot, channel_topic, known_receivers};
 use crate::command::row::{Command, Context};
 use crate::glob::matches;
 use crate::resp::{Args, Error};
-use crate::spec::{Route, flag};
+use crate::spec::flag;
 use crate::state::transactions::ledger::{SlotAccess, Slots, Uses};
-use crate::state::{Publication, Trial};
+use crate::state::{Publication, Server, Topic, Trial};
 use crate::store::UndoLog;
 use crate::store::tentative::{Message, Tentative};
 use std::collections::BTreeSet;
@@ -64,7 +65,7 @@ impl Attempt {
         fence: &Fence,
         (row, args): (&Command, Args<'_>),
     ) -> Result<bool, Obstacle> {
-        if reaches_further(fence, row, args) || self.tentative.bytes() > HELD_BYTES_MAX {
+        if reaches_further(cx.server, fence, row, args) || self.tentative.bytes() > HELD_BYTES_MAX {
             if self.may_return {
                 return Err(Obstacle::OtherNodes);
             }
@@ -72,13 +73,12 @@ impl Attempt {
         }
         if row.keys.is_one() {
             self.use_key(cx, fence, row, args.at(1))?;
+        } else if let Some(slot) = channel_slot(row, args).filter(|&it| fence.slots().has(it)) {
+            self.use_slot(cx, slot, Some((Uses::CHANNELS, true)))?;
         } else {
             for at in row.keys.positions(args) {
                 self.use_key(cx, fence, row, args.at(at))?;
             }
-        }
-        if row.route == Route::Channel {
-            check_marks(cx, &Uses::Keys([(Uses::CHANNELS, true)].into()))?;
         }
         Ok(true)
     }
@@ -96,15 +96,23 @@ impl Attempt {
             // Otherwise the command is refused.
             return if self.may_return { Err(Obstacle::OtherNodes) } else { Ok(()) };
         }
+        self.use_slot(cx, slot, hashed.map(|(_, hash)| (hash, row.has_effects())))
+    }
+
+    /// Checks the lock of a slot, and the marks of a `key` in it.
+    #[inline]
+    fn use_slot(
+        &mut self,
+        cx: &Context<'_, '_>,
+        slot: u16,
+        key: Option<(u64, bool)>,
+    ) -> Result<(), Obstacle> {
         if let Some(node) = cx.server.node().filter(|node| node.ledger.is_in_use()) {
             self.used.insert(slot);
             if node.ledger.is_locked(slot) {
                 return Err(Obstacle::Locked(Slots::These(std::mem::take(&mut self.used))));
             }
-            check_marks(
-                cx,
-                &Uses::Keys(hashed.iter().map(|it| (it.1, row.has_effects())).collect()),
-            )?;
+            check_marks(cx, &Uses::Keys(key.into_iter().collect()))?;
         }
         Ok(())
     }
@@ -192,12 +200,15 @@ fn check_marks(cx: &Context<'_, '_>, uses: &Uses) -> Result<(), Obstacle> {
 
 /// Returns whether a command needs more than its keys and the channels of this node.
 #[inline]
-fn reaches_further(fence: &Fence, row: &Command, args: Args<'_>) -> bool {
+fn reaches_further(server: &Server, fence: &Fence, row: &Command, args: Args<'_>) -> bool {
     if !row.keys.is_none() {
         // The patterns of SORT may name keys of any slot.
         row.lock.is_whole() && row.run.check_slots.is_some_and(|check| check(args).is_err())
-    } else if row.route == Route::Channel {
-        !fence.slots().has(slot_of(args.at(1)))
+    } else if let Some(slot) = channel_slot(row, args) {
+        let is_unheard = || {
+            channel_topic(row) == Topic::Channel && known_receivers(server, args.at(1)) == Some(0)
+        };
+        !fence.slots().has(slot) && !is_unheard()
     } else {
         row.flags & (flag::READONLY | flag::WRITE | flag::PUBSUB) != 0
     }

@@ -1,11 +1,11 @@
 //! SUBSCRIBE and related commands through a coordinator. See `coordinator/router/subscriptions.rs` for the nodes' side.
 
-use crate::cluster::slot_of;
 use crate::command::{Found, Route};
 use crate::coordinator::Coordinator;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Stop;
 use crate::coordinator::plan::gather::Caller;
+use crate::coordinator::router::subscriptions::slots_of;
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error, Output};
 use crate::server::{Call, Outcome, Session};
@@ -27,8 +27,9 @@ impl Coordinator {
             if needs_all && !routes.are_all_up(Class::Fast) {
                 return call.reject_request(Error::CLUSTER_DOWN);
             }
-            for name in args.from(1).filter(|&name| !is_pattern && name != INVALIDATIONS) {
-                match self.router.node_of(&routes, slot_of(name)) {
+            let names = args.from(1).filter(|&name| !is_pattern && name != INVALIDATIONS);
+            for slot in names.flat_map(|name| slots_of(call.server, found.topic(), name)) {
+                match self.router.node_of(&routes, slot) {
                     Ok(node) if routes.is_up(node) => {}
                     Err(Stop::Fail(error)) => return call.reject_request(error),
                     Err(Stop::Wait) => return self.try_later(call),

@@ -3,8 +3,7 @@
 use super::Router;
 use super::dedicated::DedicatedLinks;
 use super::scope::{Scope, concerns_all};
-use crate::cluster::slot_of;
-use crate::command::{Found, Route, flag, queued};
+use crate::command::{Found, Route, channel_slot, flag, queued};
 use crate::coordinator::plan::{needs_others, one_slot};
 use crate::resp::Args;
 use crate::server::Queue;
@@ -57,7 +56,10 @@ impl Router {
         let by_keys = || self.place_of_node(self.only_node(found, args).ok().flatten());
         match row.route {
             _ if row.has(flag::ADMIN) => Place::Other,
-            Route::Channel => sole.unwrap_or_else(|| self.place_of_slot(slot_of(args.at(1)))),
+            Route::Channel => {
+                let of_slot = |slot| self.place_of_slot(slot);
+                sole.or_else(|| channel_slot(row, args).map(of_slot)).unwrap_or(Place::Other)
+            }
             Route::AllNodes(_) | Route::Cursor if concerns_all(found) => {
                 sole.unwrap_or(Place::Other)
             }

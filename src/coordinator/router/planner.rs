@@ -4,12 +4,13 @@ use super::Router;
 use super::routes::Routes;
 use super::scope::Scope;
 use crate::cluster::{now_ms, slot_of};
-use crate::command::{Action, Found, Group, Merge, Route, config_changes, flag};
+use crate::command::{Action, Found, Group, Merge, Route, channel_topic, config_changes, flag};
 use crate::config::Setting;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::merge::{Join, ListedNode};
 use crate::coordinator::plan::{self, Part, Planned, Stop, latency};
 use crate::resp::{Args, Error};
+use crate::state::home;
 use crate::stats::unix_us;
 
 impl Router {
@@ -64,7 +65,7 @@ impl Router {
                 return Ok(Planned::Local);
             }
             Route::Channel => {
-                let node = node_of(slot_of(args.at(1)))?;
+                let node = node_of(home::publishing_slot(channel_topic(found.row), args.at(1)))?;
                 Planned::Parts(vec![Part::whole(node, db, args)], Join::Whole)
             }
             Route::OneSlot => match plan::one_slot(found, args) {

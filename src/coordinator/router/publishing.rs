@@ -8,7 +8,6 @@
 //! a cluster (`server/connection/pause.rs`), or at the coordinator of a fixed list (`coordinator/link/withholding.rs`).
 
 use super::{LinkChoice, Router};
-use crate::cluster::slot_of;
 use crate::coordinator::plan::Part;
 use crate::coordinator::plan::gather::Sink;
 use crate::resp::{ArgsBuf, Proto};
@@ -24,9 +23,9 @@ use tokio::sync::oneshot;
 /// Pause between attempts to report losses.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Sends a message to the node that has to publish it.
-pub(crate) fn publish(router: &Router, Message { channel, text, receipt }: Message) {
-    let primary = router.routes().primary(slot_of(&channel));
+/// Sends a message to the node of a slot, which has to publish it.
+pub(crate) fn publish(router: &Router, slot: u16, Message { channel, text, receipt }: Message) {
+    let primary = router.routes().primary(slot);
     if let Some(node) = primary {
         send(router, node, &[b"PUBLISH", &channel, &text], Sink::Receipt(Some(receipt)));
     }

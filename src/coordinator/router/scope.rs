@@ -3,7 +3,7 @@
 use super::Router;
 use super::dedicated::DedicatedLinks;
 use crate::cluster::slot_of;
-use crate::command::{Found, Route, flag, queued};
+use crate::command::{Action, Found, Route, channel_slot, flag, queued};
 use crate::coordinator::plan::{Stop, needs_others, one_slot};
 use crate::resp::Args;
 use crate::server::Queue;
@@ -57,6 +57,12 @@ impl Router {
             _ if self.is_shared() && concerns_all(found) && row.has(flag::WRITE) => {
                 Ok(Scope::Atomic)
             }
+            _ if matches!(found.action, Action::CountKeys | Action::ListKeys)
+                && self.is_shared()
+                && self.server.has_one_order() =>
+            {
+                Ok(Scope::Atomic)
+            }
             _ => Ok(Scope::Unlocked),
         }
     }
@@ -77,11 +83,11 @@ impl Router {
         dedicated_links.is_some_and(|dedicated_links| {
             dedicated_links.dedicated_links.iter().any(|dedicated| is_second(Some(dedicated.node)))
         }) || queued(queue).any(|(found, args)| {
-            let channel = (found.row.route == Route::Channel).then_some(1);
-            let mut names = found.row.keys.positions(args).chain(channel);
+            let keys = found.row.keys.positions(args).map(|at| slot_of(args.at(at)));
+            let mut slots = keys.chain(channel_slot(found.row, args));
             (is_shared && (found.row.run.runs.is_some() || concerns_all(found)))
                 || needs_others(found, args)
-                || names.any(|at| is_second(routes.primary(slot_of(args.at(at)))))
+                || slots.any(|slot| is_second(routes.primary(slot)))
         })
     }
 

@@ -1,8 +1,8 @@
 //! Subscriptions of a coordinator's clients.
 //!
-//! Every message is published at the node that owns the slot of its channel. The coordinator subscribes there once for
-//! all its clients, and to patterns at every node. It also sends the number of its subscribers, so that PUBLISH counts
-//! them. One task does this for all workers, and delivers the messages to the clients.
+//! The coordinator subscribes to a channel once for all its clients, at the nodes that may publish its messages
+//! (`state/channels/home.rs`), and to patterns at every node. It also sends the number of its subscribers, so that PUBLISH
+//! counts them. One task does this for all workers, and delivers the messages to the clients.
 //!
 //! Keyspace notifications (`notify-keyspace-events`) come from the nodes that own the keys, all on the same channels.
 //! The coordinator subscribes to such a channel at all nodes, but only the primary of its slot counts the clients.
@@ -22,15 +22,15 @@ use super::Router;
 use super::publishing::publish;
 use super::routes::Routes;
 use crate::cluster::{Primary, SlotTable, slot_of};
+use crate::feature::Feature;
 use crate::server::Server;
 use crate::state::{
-    Message, Subscription, Topic, Unconfirmed, colocation, is_like_events, is_of_each_node,
+    Message, Subscription, Topic, Unconfirmed, colocation, home, is_like_events, is_of_each_node,
     is_of_events,
 };
 use crate::task::spawn_local;
 use line::{Confirmation, Line, close};
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -91,10 +91,11 @@ pub(crate) async fn follow(router: Rc<Router>, server: Arc<Server>) {
         }
         for (number, message) in messages.into_iter().enumerate() {
             // A newer table may have come meanwhile, but this one keeps the messages of a channel in their order.
-            if table.primary(slot_of(&message.channel)) == Primary::Unassigned {
+            let slot = home::publishing_slot(Topic::Channel, &message.channel);
+            if table.primary(slot) == Primary::Unassigned {
                 postponed.push(message);
             } else {
-                publish(&router, message);
+                publish(&router, slot, message);
             }
             if (number + 1) % PUBLISHED_PER_TURN == 0 {
                 tokio::task::yield_now().await;
@@ -122,14 +123,15 @@ fn close_moved(router: &Router, server: &Server, lines: &[Rc<Line>], last: &Slot
             if !lines.iter().any(has) {
                 continue;
             }
-            let mut nodes = sources(&routes, &subscription);
+            let nodes = sources(&routes, server, &subscription);
             let is_asked = |node| {
                 let control = routes.control(node);
                 lines.iter().any(|line| line.leads_to(&control) && has(line))
             };
-            let has_moved = is_from_all(&subscription) || moves.has_moved(slot_of(&subscription.1));
+            let mut slots = slots_of(server, topic, &subscription.1).into_iter();
+            let has_moved = is_from_all(&subscription) || slots.any(|slot| moves.has_moved(slot));
             let is_hidden = hides_moves || hides_events && is_like_events(&subscription.1);
-            if is_hidden && has_moved || nodes.is_empty() || !nodes.all(is_asked) {
+            if is_hidden && has_moved || nodes.is_empty() || !nodes.into_iter().all(is_asked) {
                 close(server, &subscription);
             }
         }
@@ -150,12 +152,12 @@ fn follow_one(
         return;
     }
     let routes = router.routes();
-    let nodes = sources(&routes, &subscription);
+    let mut nodes = sources(&routes, server, &subscription);
     // Under other rules, messages may come from there before this coordinator knows.
     let hold = colocation::hold().filter(|hold| hold.change.affects(&subscription.1));
     let slots = hold.iter().flat_map(|hold| [&hold.change.old, &hold.change.new]);
     let others = slots.filter_map(|rules| routes.table().home(rules.slot_of(&subscription.1)));
-    let nodes: BTreeSet<usize> = nodes.chain(others).collect();
+    nodes.extend(others);
     if nodes.is_empty() {
         close(server, &subscription);
     }
@@ -174,8 +176,11 @@ fn follow_one(
                 line
             }
         };
-        let is_home = || routes.table().home(slot_of(&subscription.1)) == Some(node);
-        let counts = !is_of_events(&subscription.1) || is_home();
+        let has = |slot| routes.table().home(slot) == Some(node);
+        let [slot, other] = slots_of(server, topic, &subscription.1);
+        // A node of an earlier release would add the subscribers at the home slot to PUBSUB NUMSUB.
+        let is_early = has(other) && !server.metadata.supports(Feature::OneOrderOfMessages);
+        let counts = has(slot) || !is_of_events(&subscription.1) && !is_early;
         line.subscribe(&subscription, if counts { audience } else { 0 });
     }
 }
@@ -185,10 +190,17 @@ fn is_from_all((topic, name): &Subscription) -> bool {
     *topic == Topic::Pattern || (*topic == Topic::Channel && is_of_events(name))
 }
 
-/// Returns the nodes that may send messages for a subscription.
-fn sources(routes: &Routes, subscription @ (_, name): &Subscription) -> Range<usize> {
+/// Returns the two slots whose nodes may publish to a channel. With a fixed list, both are the channel's own.
+pub(crate) fn slots_of(server: &Server, topic: Topic, name: &[u8]) -> [u16; 2] {
+    if server.cluster_handle().is_some() { home::slots(topic, name) } else { [slot_of(name); 2] }
+}
+
+/// Returns the nodes that may send messages for a subscription, or none if a slot of its channel has no node.
+fn sources(routes: &Routes, server: &Server, subscription: &Subscription) -> BTreeSet<usize> {
+    let ((topic, name), table) = (subscription, routes.table());
     if is_from_all(subscription) {
-        return 0..routes.table().nodes().len();
+        return (0..table.nodes().len()).collect();
     }
-    routes.table().home(slot_of(name)).map_or(0..0, |node| node..node + 1)
+    let nodes = slots_of(server, *topic, name).into_iter().map(|slot| table.home(slot));
+    nodes.collect::<Option<_>>().unwrap_or_default()
 }

@@ -12,7 +12,7 @@ pub(super) use copies::SCRATCH;
 pub(super) use tracking::{identify_link, tracking_id};
 
 use crate::cluster::{NodeId, now_ms, slot_of};
-use crate::command::{Found, REPEATED_BYTES_MAX, Route, flag, lookup};
+use crate::command::{Found, REPEATED_BYTES_MAX, Route, channel_slot, flag, lookup};
 use crate::config::Setting;
 use crate::coordinator::link::participants::{Inbox, Line};
 use crate::coordinator::plan::transaction::NodeReplies;
@@ -24,7 +24,7 @@ use crate::server::{Server, timeout};
 use crate::slot::Rules;
 use crate::state::transactions::ledger::verb::{ClientMode, Locking, Replying, Verb};
 use crate::state::transactions::ledger::{ABORTED, CONFLICT, SPLIT, Slots};
-use crate::state::{Allowance, colocation};
+use crate::state::{Allowance, colocation, home};
 use crate::stats::unix_us;
 use crate::stats::{CommonPrefix, Timestamp};
 use bytes::Bytes;
@@ -188,6 +188,8 @@ struct Share {
     is_guest: bool,
     /// The statistics count all nodes of the attempt for this request, not only its participants.
     needs_all_nodes: bool,
+    /// It publishes at the node of the home slot, which no colocation rule could spare it.
+    uses_home: bool,
 }
 
 /// What the nodes have been told.
@@ -388,6 +390,7 @@ impl Attempt {
     /// Notes the keys of a command for the statistics.
     pub(crate) fn note_keys(&mut self, found: Found, args: Args<'_>) {
         found.row.keys.positions(args).for_each(|at| self.share().prefix.add(args.at(at)));
+        self.share().uses_home |= channel_slot(found.row, args) == Some(home::HOME_SLOT);
     }
 
     /// Notes for the statistics that the current member has needed all nodes of the attempt. A blocking pop is executed
@@ -685,6 +688,7 @@ impl Attempt {
                     true => self.participants.len(),
                     false => share.participants.len(),
                 };
+                let nodes = nodes.saturating_sub(share.uses_home.into());
                 server.transactions.note_commit(&share.prefix, nodes, &separator, now);
             }
         }
@@ -754,7 +758,7 @@ impl Drop for Attempt {
 pub(crate) fn slots_of(found: Found, args: Args<'_>) -> Slots {
     let row = found.row;
     match row.route {
-        Route::Channel => Slots::from_iter([slot_of(args.at(1))]),
+        Route::Channel => Slots::from_iter(channel_slot(row, args)),
         _ if concerns_all(found) => Slots::All,
         _ => row.keys.positions(args).map(|at| slot_of(args.at(at))).collect(),
     }

@@ -15,7 +15,7 @@ use crate::membership::tasks::spawn_blocking;
 use crate::membership::wire::{Holding, Offer};
 use crate::migration::colocation;
 use crate::server::{Role, Server};
-use crate::state::Submitted;
+use crate::state::{Submitted, Topic, home};
 use crate::store::Policy;
 use anyhow::{Context, Result, anyhow};
 use std::collections::BTreeSet;
@@ -304,6 +304,14 @@ impl Replica {
             installed.map_err(|error| anyhow!("an index: {}", error.text()))?;
         }
         self.server.metadata.publish(next);
+        home::set_in_use(self.server.has_one_order());
+        if level != last.stamp.level {
+            // The node of the home slot may have to count the subscribers now.
+            let relayed = &self.server.relayed;
+            for name in relayed.names(Topic::Channel) {
+                relayed.outbox.note_change((Topic::Channel, name));
+            }
+        }
         Ok(())
     }
 

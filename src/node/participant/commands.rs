@@ -1,8 +1,9 @@
 //! Executes packed commands (`state/transactions/packed.rs`), for numbered branches and checked reads.
 
-use crate::cluster::slot_of;
 use crate::command::cold::ColdChanges;
-use crate::command::{self, Actor, Context, Found, Route, flag, lookup, stored_bytes};
+use crate::command::{
+    self, Actor, Context, Found, Route, channel_slot, flag, lookup, stored_bytes,
+};
 use crate::node::prefetch;
 use crate::node::transaction::{REPLY_DROPPED, SHORT_BYTES_MAX};
 use crate::resp::{Args, Error, Reply};
@@ -65,18 +66,18 @@ impl<'a> Commands<'a> {
         self.keys[command.keys.clone()].iter().map(|&(hash, _)| hash)
     }
 
-    fn channels(&self) -> impl Iterator<Item = &'a [u8]> {
-        self.all.iter().filter(|it| it.found.row.route == Route::Channel).map(|it| it.args.at(1))
+    fn channel_slots(&self) -> impl Iterator<Item = u16> {
+        self.all.iter().filter_map(|it| channel_slot(it.found.row, it.args))
     }
 
     /// Returns the slots of all keys and channels, with repetitions.
     pub(super) fn slots(&self) -> impl Iterator<Item = u16> {
-        self.keys.iter().map(|&(hash, _)| slot_in(hash)).chain(self.channels().map(slot_of))
+        self.keys.iter().map(|&(hash, _)| slot_in(hash)).chain(self.channel_slots())
     }
 
     pub(super) fn claims(&self) -> (Slots, Uses) {
         let mut keys = self.keys.clone();
-        keys.extend(self.channels().next().map(|_| (Uses::CHANNELS, true)));
+        keys.extend(self.channel_slots().next().map(|_| (Uses::CHANNELS, true)));
         (self.slots().collect(), Uses::Keys(keys))
     }
 

@@ -7,7 +7,7 @@ use crate::dump::Frozen;
 use crate::dump::rdb_writer::{self, Dialect, PART_BYTES, Record};
 use crate::journal::{self, Overflow};
 use crate::stats::clock::stepped_ms;
-use crate::store::{DATABASES_MAX, Former, Moment, Preserver, Str};
+use crate::store::{DATABASES_MAX, Former, Moment, Preserver};
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ struct Item {
 impl Item {
     fn of(Former { db, name, view, now }: Former<'_>) -> Self {
         let bytes = size_of::<Item>() + name.len() + view.charged.min(VALUE_BYTES_MAX);
-        Item { db, bytes, record: Record::of(Str::Slice(name), view, now) }
+        Item { db, bytes, record: Record::of(name, view, now) }
     }
 }
 

@@ -6,6 +6,7 @@ use super::super::Budget;
 use super::super::access::Outline;
 use super::super::journal::place;
 use super::super::tags::Tags;
+use super::super::value::Str;
 use super::Shard;
 use crate::slot::SlotSet;
 use smallvec::SmallVec;
@@ -16,7 +17,7 @@ use std::time::Duration;
 /// A key as it was at a moment.
 pub(crate) struct Former<'a> {
     pub(crate) db: u8,
-    pub(crate) name: &'a [u8],
+    pub(crate) name: Str<'a>,
     pub(crate) view: Outline<'a>,
     /// The time of the moment.
     pub(crate) now: u64,
@@ -65,6 +66,11 @@ impl Unwalked {
         Unwalked { preserver, cursor: 0, slots, tags, now, changed: BTreeSet::new() }
     }
 
+    /// Returns whether a database has been neither flushed nor swapped since the moment.
+    pub(in crate::store) fn has_same_keys(&self, shard: &Shard, db: u8) -> bool {
+        self.tags.of(db) == shard.tags.of(db)
+    }
+
     /// Passes an entry in the walk. Returns its key, if that is still as it was at the moment.
     pub(in crate::store) fn pass<'s>(
         &mut self,
@@ -81,7 +87,10 @@ impl Unwalked {
         let db = self.tags.db(shard.entries.meta(handle).tag())?;
         shard.is_live(handle, self.now).then(|| Former {
             db,
-            name: shard.entries.key(handle),
+            name: match shard.entries.long_key(handle) {
+                Some(key) => Str::Shared(key),
+                None => Str::Slice(shard.entries.key(handle)),
+            },
             view: shard.outline(handle, self.now, budget),
             now: self.now,
         })

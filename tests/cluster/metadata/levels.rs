@@ -37,6 +37,39 @@ fn a_directory_without_metadata_has_level_4_until_it_is_raised() {
 }
 
 #[test]
+fn subscribers_miss_no_message_when_the_level_rises() {
+    let mut cluster = Cluster::start(3);
+    let authority = &mut cluster.coordinators[0];
+    authority.server.kill();
+    std::fs::remove_file(format!("{}/metadata.json", authority.data)).unwrap();
+    authority.restart();
+    cluster.wait_settled(3);
+    assert_eq!(cluster.authority().overview()["feature_level"], 4);
+    let channels = cluster.owned_keys("channel", 1).concat();
+    let (mut publisher, mut subscriber) = (cluster.conn(), cluster.conn());
+    channels.iter().for_each(|channel| drop(subscriber.cmd(&format!("SUBSCRIBE {channel}"))));
+    // Returns whether PUBLISH has counted the subscriber each time.
+    let mut converse = || {
+        let counts = channels.iter().map(|channel| {
+            let count = publisher.cmd(&format!("PUBLISH {channel} hi")).int();
+            assert_eq!(subscriber.read().items()[1].text(), *channel);
+            assert_eq!(publisher.cmd(&format!("PUBSUB NUMSUB {channel}")).items()[1].int(), 1);
+            count
+        });
+        Vec::from_iter(counts) == [1; 3]
+    };
+    assert!(converse());
+    let address = cluster.authority().server.addr.clone();
+    wait_for("the status says so", || is_advised(&cluster));
+    let upgrading = std::thread::spawn(move || cluster_command(&["upgrade", &address]));
+    while !upgrading.is_finished() {
+        converse();
+    }
+    assert!(upgrading.join().unwrap().contains("feature level 5"));
+    wait_for("the subscriber counts", converse);
+}
+
+#[test]
 #[ignore = "needs the latest release: .ci/long upgrade"]
 fn the_latest_release_blocks_the_upgrade_and_is_refused_after_it() {
     let mut home = Home::new();

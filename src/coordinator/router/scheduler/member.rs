@@ -1,7 +1,7 @@
 //! A request in the queue of transactions, or in a batch.
 
 use crate::cluster::slot_of;
-use crate::command::{Found, Route, Runner, Runs, flag, queued};
+use crate::command::{Found, Route, Runner, Runs, channel_slot, flag, queued};
 use crate::coordinator::link::waiters::Blocked;
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::transaction::Committed;
@@ -122,8 +122,8 @@ pub(crate) fn named_slots<'a>(
     requests: impl Iterator<Item = (Found, Args<'a>)>,
 ) -> impl Iterator<Item = u16> {
     requests.flat_map(|(found, args)| {
-        let channel = (found.row.route == Route::Channel).then_some(1);
-        found.row.keys.positions(args).chain(channel).map(move |at| slot_of(args.at(at)))
+        let channel = channel_slot(found.row, args);
+        found.row.keys.positions(args).map(move |at| slot_of(args.at(at))).chain(channel)
     })
 }
 
