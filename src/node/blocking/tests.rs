@@ -30,6 +30,7 @@ fn block(server: &Arc<Server>, words: &[&[u8]]) -> Waiting {
         stand_in: OnceCell::new(),
         ends_at: None,
         first_ns: 0,
+        turn: Default::default(),
     }
 }
 

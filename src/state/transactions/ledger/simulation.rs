@@ -121,8 +121,13 @@ impl Node {
         let (verb, ledger) = (self.link.pop_front(), &self.own.ledger);
         let is_done = match verb {
             Some(Verb::Prepare) => {
-                let claim =
-                    Claim { slots: Slots::from_iter([0]), epoch: 0, begins: true, waits: false };
+                let claim = Claim {
+                    slots: Slots::from_iter([0]),
+                    epoch: 0,
+                    begins: true,
+                    waits: false,
+                    is_shared: false,
+                };
                 ledger.lock((TRANSACTION, &self.client), claim, (&FENCES[0], &CONFIG, 0)).is_ok()
                     && ledger.prepare(TRANSACTION, Commit::prepare(0, others)).is_ok()
             }
