@@ -56,9 +56,11 @@
 //!
 //! The client is connected to the coordinator. If a node of the same process owns the key, the coordinator's worker
 //! takes the steps above at that node, with the client's session (`node/local.rs`). So it does for any command, script or
-//! transaction whose keys all belong to that node. Other requests travel like the MGET below.
+//! transaction whose keys all belong to that node. Other requests take a link, like the MGET below.
 //!
 //! ## An MGET through a coordinator
+//!
+//! This is its way with a fixed list or `atomicity transactions`. The next section has its way under `atomicity strict`.
 //!
 //! 1. Steps 1 to 4 are the same, except that a coordinator has nothing to lock or to prefetch. They lead to
 //!    `Coordinator::execute` (`coordinator/commands.rs`).
@@ -74,7 +76,17 @@
 //! 6. The merged reply fills the reserved place (`server/replies.rs`), and the client's connection sends it as soon as
 //!    the replies before it are complete.
 //!
-//! ## A transaction across nodes
+//! ## A pipeline for several nodes
+//!
+//! 1. `Coordinator::is_spread` (`coordinator/commands/order.rs`) sees that the requests which have arrived together need
+//!    several nodes. Each joins the worker's `Scheduler` (`coordinator/router/scheduler.rs`), as an MGET or an MSET does.
+//! 2. `Packed::new` (`coordinator/transaction/batch/packing.rs`) packs the commands of all waiting connections, by node.
+//! 3. If they only read, each node executes them at once, and says how long ago their keys have changed
+//!    (`node/participant/reading.rs`). The coordinator uses the replies if that was before it sent the reads.
+//! 4. Otherwise each node keeps its commands, and proposes a number. The commit has the highest one, and the nodes execute
+//!    batches in the order of these numbers (`node/participant/numbered.rs`).
+//!
+//! ## A transaction with locks
 //!
 //! 1. `Router::scope` (`coordinator/router/scope.rs`) finds that the keys of, say, a RENAME are on two nodes.
 //!    `Coordinator::transact` waits for the client's earlier replies, and adds the request to the worker's `Scheduler`

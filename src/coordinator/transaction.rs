@@ -1,4 +1,4 @@
-//! Transactions across nodes, at their coordinator. `txn` repeats an `attempt`, which locks slots and commits. Each
+//! Transactions across nodes, at their coordinator. `txn` repeats an `attempt`, which locks slots or gets a number, and commits. Each
 //! transaction is a `batch` of requests from the worker's queue (`router/scheduler.rs`), or of the pops of blocked clients
 //! (`commands/blocking/across.rs`). The other modules execute a command, a queue or a script within an attempt.
 //! Which requests need a transaction is decided by `router/scope.rs`.
