@@ -27,6 +27,7 @@ use crate::store::Keyspace;
 use crate::task::spawn_local;
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -171,6 +172,32 @@ fn needs_others(blocked: &Request) -> bool {
     command_of(blocked).row.keys.positions(request.args()).count() > request.numbers().len()
 }
 
+/// Returns the hashes of the keys that blocked requests such as BLMOVE may use, if these keys get elements.
+pub(super) fn targets<'a>(
+    node: &NodeHandle,
+    keys: impl Iterator<Item = &'a [u8]>,
+) -> BTreeSet<u64> {
+    let (waiters, mut targets) = (&node.server.waiters, BTreeSet::new());
+    let mut open =
+        BTreeSet::from_iter(keys.filter(|key| waiters.contains(key)).map(<[u8]>::to_vec));
+    while let Some(key) = open.pop_first() {
+        let next = |(last, _): &(Position, Waiter)| waiters.next(&key, Some(last));
+        for (_, waiter) in std::iter::successors(waiters.next(&key, None), next) {
+            let Waiter::Request(blocked, _) = waiter else { continue };
+            let args = blocked.request.args();
+            for at in
+                command_of(&blocked).row.keys.positions(args).filter(|_| needs_others(&blocked))
+            {
+                // Further requests may be blocked on a target.
+                if targets.insert(node.store.hash(args.at(at))) && args.at(at) != key {
+                    open.insert(args.at(at).to_vec());
+                }
+            }
+        }
+    }
+    targets
+}
+
 /// Returns whether nobody would read the reply to a request.
 fn is_abandoned(blocked: &Request) -> bool {
     blocked.client.is_killed() || blocked.client.has_left() || blocked.ticket.has_lapsed()
@@ -186,11 +213,13 @@ fn is_served_here(server: &Server, key: &[u8]) -> bool {
 
 /// Locks a further key of a blocked request without waiting. Returns whether it may be used.
 fn try_use(node: &NodeHandle, keyspace: &mut Keyspace<'_>, key: &[u8], batch: Option<u64>) -> bool {
-    // A batch comes before the branches and requests that have marked the key and are still waiting.
+    // A numbered branch comes before the branches and requests that have marked the key and are still waiting.
     let is_marked = || node.ledger.is_marked(&Uses::Keys([(node.store.hash(key), true)].into()), 0);
     is_served_here(&node.server, key)
         && keyspace.try_include(key)
-        && (batch.is_some() || !node.ledger.is_in_use() || !is_marked())
+        && (!node.ledger.is_in_use()
+            || batch.is_some_and(|id| node.ledger.is_numbered(id))
+            || !is_marked())
         && (!node.ledger.is_locked(slot_of(key))
             || batch.is_some_and(|id| node.ledger.is_locked_by(slot_of(key), id)))
 }

@@ -127,7 +127,7 @@ impl Node {
                 let run = ledger.open(client.clone(), call.session.gate().ok_or(NO_PARTS)?);
                 // Its requests name their tables themselves.
                 call.session.forget_routes(server);
-                call.session.at_node.carries_transactions = true;
+                call.session.client.connection_state.note_transactions();
                 reply.bulk(&Party { node: cluster.id, run, link: client.id }.encode());
                 return Ok(());
             }

@@ -2,15 +2,16 @@
 
 use crate::command::cold::ColdChanges;
 use crate::command::{
-    self, Actor, Context, Found, Route, channel_slot, flag, lookup, stored_bytes,
+    self, Actor, Context, Found, REPEATED_BYTES_MAX, Route, channel_slot, flag, lookup,
+    stored_bytes,
 };
-use crate::node::prefetch;
 use crate::node::transaction::{REPLY_DROPPED, SHORT_BYTES_MAX};
+use crate::node::{blocking, prefetch};
 use crate::resp::{Args, Error, Reply};
 use crate::server::BATCH_MAX;
-use crate::state::transactions::ledger::{Slots, Uses};
+use crate::state::transactions::ledger::Uses;
 use crate::state::transactions::packed::{Head, Unpacked};
-use crate::state::{Tracking, Trial};
+use crate::state::{NodeHandle, Tracking, Trial};
 use crate::stats::{Event, Timestamp, WorkerStats};
 use crate::store::{self, Keyspace, LockSet, Store, slot_in};
 use smallvec::SmallVec;
@@ -75,10 +76,17 @@ impl<'a> Commands<'a> {
         self.keys.iter().map(|&(hash, _)| slot_in(hash)).chain(self.channel_slots())
     }
 
-    pub(super) fn claims(&self) -> (Slots, Uses) {
+    /// Returns what a branch with these commands marks. Their shards must be locked.
+    pub(super) fn uses(&self, node: &NodeHandle) -> Uses {
         let mut keys = self.keys.clone();
         keys.extend(self.channel_slots().next().map(|_| (Uses::CHANNELS, true)));
-        (self.slots().collect(), Uses::Keys(keys))
+        if !node.server.waiters.is_empty() {
+            let writes = self.all.iter().filter(|it| it.found.row.has_effects());
+            let written =
+                writes.flat_map(|it| it.found.row.keys.positions(it.args).map(|at| it.args.at(at)));
+            keys.extend(blocking::targets(node, written).into_iter().map(|hash| (hash, true)));
+        }
+        Uses::Keys(keys)
     }
 
     /// Prefetches for the next commands, if that is due before the one at a position.
@@ -137,7 +145,7 @@ impl<'a> Executor<'a> {
         }
         cx.session.client.acts_for.store(head.client, Relaxed);
         (cx.keyspace.is_repeated, reply.proto) = (head.is_repeated, head.proto);
-        let is_full = start - self.member.1 > self.bytes_max;
+        let is_full = start - self.member.1 > self.bytes_max || start > REPEATED_BYTES_MAX;
         let admitted = match is_full && !found.row.has_effects() {
             true => Err(REPLY_DROPPED),
             false => self.admit(cx, command),
@@ -158,7 +166,8 @@ impl<'a> Executor<'a> {
             cx.server.show(cx.session, found.row, args);
         }
         let end = reply.out.len();
-        let fits = end - self.member.1 <= self.bytes_max || end - start <= SHORT_BYTES_MAX;
+        let fits =
+            !is_full && end - self.member.1 <= self.bytes_max || end - start <= SHORT_BYTES_MAX;
         if !fits {
             reply.out.truncate(start);
             reply.error(&REPLY_DROPPED);

@@ -10,7 +10,7 @@ use super::{batch, draft};
 use crate::cluster::Fence;
 use crate::cluster::commit::{Commit, Party};
 use crate::command::cold::{needed_values, returning_bytes};
-use crate::command::{Context, flag};
+use crate::command::{Context, Found, flag};
 use crate::node::member::NO_LEASE;
 use crate::node::{Node, blocking, transaction};
 use crate::resp::raw::encode_error;
@@ -21,13 +21,14 @@ use crate::state::transactions::ledger::{ABORTED, Claim, Due, Work};
 use crate::state::transactions::packed::Unpacked;
 use crate::state::{Exposure, NodeHandle};
 use crate::stats::{Event, Timestamp, WorkerStats};
+use crate::store::Keyspace;
 use crate::task::spawn_local;
 use bytes::Bytes;
 use std::sync::Arc;
 
 /// The replies to the members after the first may take so many bytes. Their clients must first read what they have got.
 const REPLY_BYTES_MAX: usize = 2 << 20;
-/// A first member with more takes locks, since a link is closed if too many pushed bytes are unsent.
+/// A first member with more takes locks, since a reply that is pushed is copied.
 const FIRST_REPLY_BYTES_MAX: usize = 16 << 20;
 /// Without its coordinator, a branch leaves out the reads of a member that follow so many bytes of replies.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
@@ -40,7 +41,12 @@ fn hash_of(parties: &[Party]) -> u64 {
 
 impl Node {
     /// Refuses a branch whose replies would be too large, or for whose writes there is no room.
-    fn admit_branch(&self, call: &Call<'_>, commands: &Commands<'_>) -> Result<(), Error> {
+    fn admit_branch(
+        &self,
+        call: &Call<'_>,
+        commands: &Commands<'_>,
+        keyspace: &mut Keyspace<'_>,
+    ) -> Result<(), Error> {
         let (node, server) = (&self.node, call.server);
         if node.intake.is_on() {
             return Err(ABORTED);
@@ -48,10 +54,6 @@ impl Node {
         if commands.all.iter().any(|it| it.found.row.has(flag::WRITE)) {
             node.check_writable(server)?;
         }
-        let busy = |_| server.scripts.running.busy();
-        // Locking the shards also waits for a script that has used these keys, and must not see what follows this batch.
-        // No key expires at the time 0. The time of the batch is not chosen yet.
-        let keyspace = &mut self.store.request(commands.shards, 0, 0).map_err(busy)?;
         let (mut first, mut others) = (0, 0);
         for command in &commands.all {
             let bytes = batch::reply_bytes(keyspace, command.request());
@@ -84,16 +86,21 @@ impl Node {
         let (node, server, ledger) = (&self.node, call.server, &self.node.ledger);
         let unpacked = Unpacked::new(packed).ok_or(Error::SYNTAX)?;
         let commands = Commands::new(&self.store, &unpacked)?;
-        let (slots, uses) = commands.claims();
+        let slots = commands.slots().collect();
         let claim = Claim { slots, epoch, begins: !has_begun, waits: false, is_shared: true };
         ledger.lock((id, &call.session.client), claim, (fence, &server.config, call.now))?;
-        self.admit_branch(call, &commands)?;
+        // The shards stay locked until the keys are marked. Otherwise a running script could use a key without seeing its
+        // mark, and then see what follows this batch. No key expires at the time 0: the batch has no time yet.
+        let busy = |_| server.scripts.running.busy();
+        let mut keyspace = self.store.request(commands.shards, 0, 0).map_err(busy)?;
+        self.admit_branch(call, &commands, &mut keyspace)?;
         let keeps_outcome = writes && server.hides_failovers();
         ledger.work(id, |work| {
             let values = call.session.at_node.disk.as_mut().map(|disk| disk.take_current());
             work.values.extend(values.into_iter().flatten().filter(|read| read.has_room()));
             (work.packed, work.bytes) = (Some(Bytes::copy_from_slice(packed)), packed.len());
             (work.keeps_outcome, work.needs_sync) = (keeps_outcome, needs_sync);
+            work.proposed_at = Some(call.now);
             draft::check_size(server, work)
         })?;
         if keeps_outcome {
@@ -102,7 +109,9 @@ impl Node {
         let (all, mut others) = super::parties_of(server, parties)?;
         // If a party loses a batch that only reads, its coordinator uses no reply.
         others.retain(|_| writes);
-        let number = ledger.propose(id, Commit::prepare(epoch, others), (uses, hash_of(&all)))?;
+        let marks = (commands.uses(node), hash_of(&all));
+        let number = ledger.propose(id, Commit::prepare(epoch, others), marks)?;
+        drop(keyspace);
         if writes {
             let needs_standby = server.config.min_replicas_to_write() > 0;
             call.session.exposure.bits |=
@@ -214,7 +223,10 @@ fn push_when_kept(
     if !has_others && commands.all.iter().all(|it| !it.found.row.has_effects() && is_kept(it)) {
         return push(&link, &reply);
     }
-    let writes = commands.all.iter().any(|it| it.found.row.has(flag::WRITE));
+    let may_write = |it: Found| {
+        it.row.has(flag::WRITE) || it.row.run.runs.is_some() && !it.row.has(flag::READONLY)
+    };
+    let writes = commands.all.iter().any(|it| may_write(it.found));
     if let (true, Err(error)) = (writes, node.check_kept(server)) {
         // The standby was lost after the promise to commit, so this must not count as confirmed.
         return push(&link, &encode_error(&error));

@@ -38,15 +38,14 @@ impl Keepers {
 
 /// Returns for how many microseconds before `now` the keys of a read that has just run were as it has found them.
 fn age_us(
-    (node, keepers): (&NodeHandle, &Keepers),
+    keepers: &Keepers,
     keyspace: &mut Keyspace<'_>,
     (commands, command): (&Commands<'_>, &Command<'_>),
     now: Instant,
 ) -> u32 {
     let keys = command.found.row.keys.positions(command.args).map(|at| command.args.at(at));
     let age = |(key, hash)| {
-        let is_settled = keepers.have(hash) && !node.ledger.is_changing(hash, slot_in(hash));
-        let since = keyspace.unchanged_since(key, hash).filter(|_| is_settled);
+        let since = keyspace.unchanged_since(key, hash).filter(|_| keepers.have(hash));
         since.map_or(0, |since| now.saturating_duration_since(since).as_micros())
     };
     keys.zip(commands.hashes(command)).map(age).fold(u128::from(UNREAD - 1), u128::min) as u32
@@ -94,8 +93,17 @@ impl Node {
             }
             member = command.head.member;
             commands.prefetch(position, cx.keyspace);
+            let is_changing =
+                commands.hashes(command).any(|it| node.ledger.is_changing(it, slot_in(it)));
+            // Such a read is in vain, and must not remove a key that a batch still finds at its own time.
+            let horizon = &self.store.budget.horizon;
+            cx.keyspace.now = if is_changing { horizon.limit(call.now) } else { call.now };
             executor.execute(&mut cx, (&commands, command), reply);
-            let age_us = age_us((node, &keepers), cx.keyspace, (&commands, command), now);
+            let age_us = if is_changing {
+                0
+            } else {
+                age_us(&keepers, cx.keyspace, (&commands, command), now)
+            };
             ages.extend(age_us.to_le_bytes());
         }
         reply.bulk(&ages);

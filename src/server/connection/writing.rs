@@ -128,8 +128,8 @@ impl<S: Service> Connection<S> {
             return;
         }
         // What a coordinator pushes has been held at its node, or only invalidates keys. A link for transactions
-        // is only told that a wait for locks is over.
-        if !Self::FORWARDS && !self.session.at_node.carries_transactions {
+        // is only told that a wait for locks is over, or gets a reply that has been held already.
+        if !Self::FORWARDS && !self.session.client.connection_state.carries_transactions() {
             self.session.exposure.bits |= Exposure::PUSHED;
         }
         // In Redis the output of MONITOR counts as replies, whereas messages do not.

@@ -39,8 +39,6 @@ pub(crate) struct AtNode {
     /// Messages for other nodes, which the replies wait for.
     pub(crate) publications: Option<Box<Publications>>,
     pub(crate) disk: Option<Box<DiskReads>>,
-    /// The connection is a coordinator's link for transactions.
-    pub(crate) carries_transactions: bool,
     /// A standby has passed requests on, which later ones must not overtake if this node takes over.
     pub(crate) has_relayed: bool,
 }

@@ -534,12 +534,12 @@ impl Ledger {
         });
     }
 
-    /// Aborts a branch, or forgets one that all parties have committed.
+    /// Aborts a branch, or forgets one that all parties have committed. One that has yet to run is sealed instead, or it
+    /// would stay for ever.
     pub(crate) fn end(&self, id: u64) {
-        self.change(|state| {
-            if !state.branches.get(&id).is_some_and(Branch::is_applying) {
-                state.end(id);
-            }
+        self.change(|state| match state.branches.get(&id).is_some_and(Branch::is_applying) {
+            true => state.seal(id),
+            false => state.end(id),
         });
     }
 

@@ -49,7 +49,7 @@ impl Horizon {
 
     /// Returns the time up to which deadlines are due.
     #[inline]
-    pub(in crate::store) fn limit(&self, now: u64) -> u64 {
+    pub(crate) fn limit(&self, now: u64) -> u64 {
         now.min(self.earliest.load(Relaxed))
     }
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 pub(crate) struct ConnectionState {
     logged_in: AtomicBool,
     coordinator: AtomicBool,
+    transactions: AtomicBool,
     surplus: AtomicBool,
     at_work: AtomicBool,
     reserved: AtomicBool,
@@ -70,6 +71,15 @@ impl ConnectionState {
     /// Returns whether it is a coordinator, by proof or by its own statement.
     pub(crate) fn is_coordinator(&self) -> bool {
         self.coordinator.load(Relaxed)
+    }
+
+    /// Records that it is a coordinator's link for transactions.
+    pub(crate) fn note_transactions(&self) {
+        self.transactions.store(true, Relaxed);
+    }
+
+    pub(crate) fn carries_transactions(&self) -> bool {
+        self.transactions.load(Relaxed)
     }
 
     /// Records that there is no room for it as a client: this server is full, or a node that it needs.

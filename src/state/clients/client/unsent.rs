@@ -55,6 +55,8 @@ impl Client {
     /// Returns the limit for unsent bytes. Once it is reached, [`Client::push`] adds no more.
     fn pushed_max(&self) -> u64 {
         match self.share.messages_max() {
+            // It gets only replies that it has asked for, which may hold popped elements.
+            _ if self.connection_state.carries_transactions() => u64::MAX,
             _ if !self.is_subscriber() => PUSHED_BYTES_MAX,
             0 => u64::MAX,
             // It passes messages on to many clients, which have limits there.

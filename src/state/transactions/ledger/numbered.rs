@@ -97,6 +97,10 @@ impl Ledger {
         Ok(())
     }
 
+    pub(crate) fn is_numbered(&self, id: u64) -> bool {
+        self.state.lock().branches.get(&id).is_some_and(|it| it.is_shared)
+    }
+
     /// Returns the numbered branch whose turn has come, unless a worker is running it.
     pub(crate) fn next_due(&self) -> Option<Due> {
         let mut state = self.is_in_use().then(|| self.state.lock())?;

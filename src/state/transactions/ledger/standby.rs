@@ -80,7 +80,7 @@ fn encode_part(id: u64, commit: &[u8], branch: &Branch) -> Vec<u8> {
     let keys = work.originals.keys().chain(&work.missing);
     let keys = join(keys.map(|(db, name)| [&[*db][..], &name[..]].concat()));
     let slots = &branch.slots.encode();
-    let time = work.now.unwrap_or(0);
+    let time = work.now.or(work.proposed_at).unwrap_or(0);
     let (epoch, packed) = (branch.epoch, work.packed.as_deref());
     Note::Part(Part { id, commit, epoch, slots, time, steps: &steps, keys: &keys, packed }).encode()
 }

@@ -75,6 +75,8 @@ pub(crate) struct Work {
     pub(crate) missing: BTreeSet<(u8, Vec<u8>)>,
     /// The time of all its commands, once one has been executed.
     pub(crate) now: Option<u64>,
+    /// When a numbered branch was prepared. A standby runs it at that time, since it does not learn that of the commit.
+    pub(crate) proposed_at: Option<u64>,
     /// The tracking link of its client, or 0.
     pub(crate) tracker: u64,
     /// The number of writes that it has got.
