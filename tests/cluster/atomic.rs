@@ -12,6 +12,7 @@ mod histories;
 mod leases;
 mod listing;
 mod memory;
+mod numbers;
 mod order;
 mod pools;
 pub mod recovery;

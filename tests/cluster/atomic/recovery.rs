@@ -13,12 +13,12 @@ pub const PATIENT_MS: u64 = 600_000;
 
 /// A coordinator with a link to each node. Dropping it is its death.
 pub struct Coordinator {
-    links: Vec<Conn>,
-    parties: Vec<u8>,
-    epoch: String,
+    pub links: Vec<Conn>,
+    pub parties: Vec<u8>,
+    pub epoch: String,
 }
 
-fn unique() -> u64 {
+pub fn unique() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Relaxed)
 }
@@ -103,7 +103,7 @@ pub fn check(cluster: &Cluster, keys: &[String], is_committed: bool) {
     }
 }
 
-fn is_error(reply: &Value, code: &str) -> bool {
+pub fn is_error(reply: &Value, code: &str) -> bool {
     matches!(reply, Value::Error(text) if text.starts_with(code))
 }
 
