@@ -9,6 +9,9 @@ use crate::tools::run_within;
 use crate::util::{Conn, EVENTUALLY, Server, Value, larder, ok, wait_for};
 use serde_json::Value as Json;
 
+/// Runs a command on a key. Its text proves nothing, so its transaction takes locks.
+const LOCKING: &str = "EVAL 'return redis.call(ARGV[1], KEYS[1])' 1";
+
 /// A cluster whose key `hot` is locked, so that transactions with it pile up.
 struct Jam {
     up: Server,
@@ -28,8 +31,12 @@ impl Jam {
         let [hot, second, last] = [0, 1, 1].map(|node| keys[node].pop().unwrap());
         prepare(&up, &keys);
         let holder = Holder::start(&up, "", [&hot, &second, &last]);
-        let reads =
-            ["MULTI".to_owned(), format!("GET {hot}"), format!("GET {last}"), "EXEC".to_owned()];
+        let reads = [
+            "MULTI".to_owned(),
+            format!("{LOCKING} {hot} GET"),
+            format!("GET {last}"),
+            "EXEC".to_owned(),
+        ];
         // The statistics name a key from its second wait on.
         let readers = [0, 1].map(|_| up.conn()).map(|mut reader| {
             reader.send_all(&reads);
@@ -43,7 +50,7 @@ impl Jam {
     /// Sends commands and then an increment of the locked key, in one transaction.
     fn queue(&mut self, mut conn: Conn, commands: &str) -> Conn {
         let id = conn.cmd("CLIENT ID").int();
-        pipeline(&mut conn, &format!("MULTI;{commands};INCR {}", self.hot));
+        pipeline(&mut conn, &format!("MULTI;{commands};{LOCKING} {} INCR", self.hot));
         let waits = self.waits();
         conn.send("EXEC");
         wait_for(&format!("the EXEC of client {id}"), || self.waits() > waits);

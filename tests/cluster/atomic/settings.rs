@@ -11,19 +11,19 @@ fn the_file_of_any_coordinator_sets_the_level_of_all_members() {
     let cluster = Cluster::start(1);
     let (authority, node) = (&cluster.authority().server, &cluster.nodes[0].server);
     let file = cluster.home.path("larder.conf");
-    std::fs::write(&file, "atomicity STRICT\r\ncolocate b:\r\ncolocate a:\r\n").unwrap();
+    std::fs::write(&file, "atomicity TRANSACTIONS\r\ncolocate b:\r\ncolocate a:\r\n").unwrap();
     let mut other = cluster.home.coordinator(&[&cluster.authority().control], &["--config", &file]);
     wait_for("the node has the rules", || parameter(node, "colocate") == "a: b:");
-    assert_eq!([authority, node].map(|one| parameter(one, "atomicity")), ["strict"; 2]);
-    assert!(cluster_status(&authority.addr).1.contains("atomicity: strict"));
+    assert_eq!([authority, node].map(|one| parameter(one, "atomicity")), ["transactions"; 2]);
+    assert!(cluster_status(&authority.addr).1.contains("atomicity: transactions"));
     refused(node, &["CONFIG SET atomicity node"], "at a coordinator");
 
     done(authority, &["CONFIG SET atomicity node"]);
     other.server.kill();
     other.restart();
-    wait_for("the safer value of the file", || parameter(node, "atomicity") == "strict");
+    wait_for("the safer value of the file", || parameter(node, "atomicity") == "transactions");
     assert_eq!(served(authority, &["LARDER UNSET atomicity"]).int(), 1);
-    assert_eq!(parameter(&other.server, "atomicity"), "transactions");
+    assert_eq!(parameter(&other.server, "atomicity"), "strict");
 }
 
 #[test]

@@ -91,6 +91,9 @@ fn every_value_is_followed_by_its_invalidation() {
         };
         assert!(matches!(reply, Value::Array(_) | Value::Bulk(_)), "{reply:?}");
         assert!(matches!(cache.read(), Value::Push(told) if told[1].items()[0].text() == *a));
+        // A read that was repeated may be followed by a second one.
+        up.conn().cmd(&format!("INCR {a}"));
+        invalidated(&mut cache, "PING");
     }
     drop(stop);
     writing.join().unwrap();

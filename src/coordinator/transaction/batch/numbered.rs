@@ -6,19 +6,19 @@ use super::packing::Packed;
 use super::{Answer, PATIENCE, Run};
 use crate::cluster::now_ms;
 use crate::config::Setting;
-use crate::coordinator::router::scheduler::member::{Member, Work, named_slots};
+use crate::coordinator::router::scheduler::member::{Member, named_slots};
 use crate::coordinator::transaction::attempt::{Attempt, Halt};
 use crate::server::timeout;
 use crate::stats::CommonPrefix;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// A batch takes locks if it needs less than one in so many primaries, since all of those would have to take part.
 const PRIMARIES_PER_NEEDED_MAX: usize = 4;
 
-/// Returns whether the commands of a member go to several nodes.
-fn spans_nodes(answer: &Answer) -> bool {
+/// Returns whether a member is an EXEC whose commands go to several nodes.
+fn is_exec_across(answer: &Answer) -> bool {
     let mut nodes = answer.steps().iter().flat_map(|it| it.origin.sources()).map(|it| it.part);
-    nodes.next().is_some_and(|first| nodes.any(|node| node != first))
+    matches!(answer, Answer::Exec(_))
+        && nodes.next().is_some_and(|first| nodes.any(|node| node != first))
 }
 
 fn writes(member: &Member) -> bool {
@@ -59,22 +59,19 @@ impl Run {
         let slots = || named_slots(members.iter().flat_map(Member::requests)).collect();
         attempt.begin_numbered(slots).await?;
         // A power cut of all machines may take the last two seconds of other writes, in any combination.
-        let needs_sync = members.iter().zip(&answers).any(|(member, answer)| {
-            matches!(member.work, Work::Exec(_)) && spans_nodes(answer) && writes(member)
-        });
+        let needs_sync = members
+            .iter()
+            .zip(&answers)
+            .any(|(member, answer)| is_exec_across(answer) && writes(member));
         attempt.propose((&table, &branches), members.iter().any(writes), needs_sync).await?;
         Ok(answers)
     }
 
-    /// Counts the members that use several nodes. Only an EXEC counts towards a colocation rule: a cache whose keys have one
-    /// prefix must not be put on one node for its MGET and MSET.
+    /// Counts each EXEC that uses several nodes. Other members do not count: a cache whose keys have one prefix must not get
+    /// a colocation rule for its MGET and MSET.
     fn count_transactions(&self, answers: &[Answer]) {
-        let server = self.router.server();
-        for (member, _) in self.batch.members.iter().zip(answers).filter(|it| spans_nodes(it.1)) {
-            if !matches!(member.work, Work::Exec(_)) {
-                server.transactions.committed.fetch_add(1, Relaxed);
-                continue;
-            }
+        let (server, members) = (self.router.server(), self.batch.members.iter().zip(answers));
+        for (member, _) in members.filter(|it| is_exec_across(it.1)) {
             let mut prefix = CommonPrefix::default();
             for (found, args) in member.requests() {
                 found.row.keys.positions(args).for_each(|at| prefix.add(args.at(at)));
