@@ -62,10 +62,12 @@ fn use_new_links(conn: &mut Conn) {
 
 #[test]
 fn connections_of_single_clients_leave_room_for_others() {
-    // Requests for one node of the same process need no connection.
-    for requests in [&["WATCH a b"][..], &["HELLO 3", "CLIENT TRACKING ON", "EXISTS a b"]] {
+    // Requests for one node of the same process need no connection, and neither do batches.
+    let tracking = ["HELLO 3", "CLIENT TRACKING ON", "EXISTS a b"];
+    for requests in [&["WATCH a b"][..], &tracking] {
         let home = Home::new();
         let up = up(&home);
+        assert_eq!(up.conn().cmd("CONFIG SET atomicity transactions").text(), "OK");
         let (served, error) = fill(&up, requests);
         assert!(!served.is_empty() && error.contains("ulimit -n"), "{error}");
         let (mut others, _) = fill(&up, &["GET k"]);

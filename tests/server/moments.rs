@@ -96,9 +96,14 @@ fn three_servers_write_during_keys() {
         let key = format!("{}{number}", "a".repeat(100_000));
         assert_eq!(writer.args(&[b"SET", key.as_bytes(), b"v"]), ok());
     }
-    lister.send(&format!("KEYS *{}c*", "[ab]".repeat(60)));
-    std::thread::sleep(Duration::from_millis(20));
-    assert_eq!(writer.cmd("MSET a 1 b 1 c 1 d 1"), ok());
-    assert_eq!(lister.try_read(Duration::from_millis(1)), None);
-    assert_eq!(lister.read(), Value::Array(vec![]));
+    let is_passed = |doublings: u32| {
+        lister.send(&format!("KEYS *{}c*", "[ab]".repeat(60 << doublings)));
+        std::thread::sleep(Duration::from_millis(20));
+        assert_eq!(writer.cmd("MSET a 1 b 1 c 1 d 1"), ok());
+        let early = lister.try_read(Duration::from_millis(50));
+        let is_passed = early.is_none();
+        assert_eq!(early.unwrap_or_else(|| lister.read()), Value::Array(vec![]));
+        is_passed
+    };
+    assert!((0..6).any(is_passed));
 }
