@@ -18,9 +18,6 @@ use bytes::BytesMut;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Is added to the ids of another process's clients, so that they are not taken for those of the node's own process.
-pub(crate) const FOREIGN_TAGS: u64 = 1 << 53;
-
 /// Appends the tag of the client with this id. The id 0 stands for the coordinator itself.
 pub(crate) fn put_client_tag(out: &mut BytesMut, id: u64) {
     out.extend_from_slice(b"*");

@@ -126,7 +126,7 @@ impl Link {
         }
         self.wire.queue.swap(&former.wire.queue);
         self.uncertain.swap(&former.uncertain);
-        self.wire.queue.borrow_mut().has_tags = self.is_own;
+        self.wire.queue.borrow_mut().has_tags |= self.is_own;
         self.ensure_started();
         self.wire.queue.borrow_mut().announce(self.epoch.get());
         self.holding.is_resuming.set(true);

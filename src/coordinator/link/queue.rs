@@ -9,7 +9,7 @@ use super::retained::Retained;
 use crate::cluster::Epoch;
 use crate::coordinator::plan::Envelope;
 use crate::resp::{ArgsBuf, Output};
-use crate::state::reports::{FOREIGN_TAGS, put_client_tag};
+use crate::state::reports::put_client_tag;
 use crate::state::transactions::ledger::verb::Verb;
 use crate::stats::Timestamp;
 use bytes::{Bytes, BytesMut};
@@ -82,10 +82,8 @@ pub(crate) struct Queue<T> {
     pub(crate) db: Option<u8>,
     /// The client that the last tag has named (`state/reports.rs`).
     client: u64,
-    /// Requests carry such tags.
+    /// Requests carry such tags. This must not end, or the node would take later requests for those of the last client.
     pub(super) has_tags: bool,
-    /// Is added to the ids in the tags, if the node belongs to another server.
-    tag_offset: u64,
     /// Set if the connection is registered for completion records.
     pub(super) retained: Option<Retained>,
     /// The node is busy with a script and may refuse any SELECT, so each request has its own.
@@ -111,7 +109,6 @@ impl<T> Default for Queue<T> {
             db: None,
             client: 0,
             has_tags: false,
-            tag_offset: 0,
             retained: None,
             is_busy: false,
             epoch: Epoch::default(),
@@ -136,8 +133,7 @@ impl<T: Receiver> Queue<T> {
             |expected| InFlight { expected, begin, end: begin, since, db, highest_db, client };
         if self.has_tags && self.client != client {
             self.client = client;
-            let tag = self.tag_of(client);
-            put_client_tag(self.out.buffer(), tag);
+            put_client_tag(self.out.buffer(), client);
         }
         if self.db != Some(db) {
             self.db = (!self.is_busy).then_some(db);
@@ -158,10 +154,6 @@ impl<T: Receiver> Queue<T> {
             self.in_flight.push_back(in_flight(Expected::Nothing));
         }
         self.queued_behind(unsent, first);
-    }
-
-    fn tag_of(&self, client: u64) -> u64 {
-        if client == 0 { 0 } else { client + self.tag_offset }
     }
 
     /// Announces a table, unless this one or a later one already was.
@@ -219,7 +211,7 @@ impl<T: Receiver> Queue<T> {
             };
             let begin = bytes.len() as u64;
             if self.has_tags {
-                put_client_tag(bytes.buffer(), self.tag_of(client));
+                put_client_tag(bytes.buffer(), client);
             }
             select(db).args().encode_into(bytes.buffer());
             bytes.extend_shared(&encoded);
@@ -324,10 +316,8 @@ impl<T: Receiver> Queue<T> {
     /// Notes that the next request gets its reply later. Returns `None` if there is no such request.
     pub(super) fn park(&mut self) -> Option<()> {
         self.next_mut()?;
-        // The node keeps the order of each client's writes. Without tags, the writes of all clients would wait.
-        if !std::mem::replace(&mut self.has_tags, true) {
-            self.tag_offset = FOREIGN_TAGS;
-        }
+        // The node keeps the order of each client's requests. Without tags, those of all clients would wait.
+        self.has_tags = true;
         self.parked.push_back(self.passed);
         self.passed += 1;
         Some(())
