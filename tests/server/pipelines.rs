@@ -18,7 +18,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("fcall fcall_ro", "a repeated attempt would change the variables of its library twice"),
     ("leaseget leaseset leasedrop", "a fill lease exists only at its node"),
     ("pfdebug", "it is an administrator's command"),
-    ("sort sort_ro", "it may read keys that it does not name"),
+    ("sort", "with STORE or patterns, it may use keys of other nodes"),
     (
         "xread xreadgroup",
         "streams on several nodes are not copied: their layout and ids depend on their node",
@@ -209,11 +209,11 @@ fn undeclared_keys_and_large_values_across_nodes_cost_round_trips() {
     }
 }
 
-/// A client whose threads share a connection always has requests in flight.
+/// A client whose threads share a connection always has requests in flight. Under `strict`, those stay in batches.
 #[test]
 fn a_busy_connection_returns_to_the_fast_paths() {
     let site = Site::new();
-    let servers = site.three("");
+    let servers = site.three("--atomicity transactions");
     let mut conn = servers[0].conn();
     let batched = counter(&mut conn, "transaction_batched_requests");
     let sets = |count: usize| String::from_iter((0..count).map(|at| format!("SET s{at} v;")));

@@ -369,14 +369,34 @@ fn all_histories_are_strictly_serializable() {
 
 #[test]
 fn each_rule_prevents_a_wrong_history() {
-    use Rule::{AllNodes, Fifo, InOrder, Marks, SameParties, Unmarked, Validate};
-    for rule in [InOrder, AllNodes, SameParties, Marks, Fifo, Validate, Unmarked] {
+    use Rule::{AllNodes, Fifo, InOrder, Marks, Unmarked, Validate};
+    for rule in [InOrder, AllNodes, Marks, Fifo, Validate, Unmarked] {
         TAKEN_OUT.set(Some(rule));
         assert!(
             (0..20 * SEEDS).any(|seed| !World::run(seed).is_serializable()),
             "{rule:?} is not needed"
         );
     }
+}
+
+/// Random histories seldom have a failover at just this moment.
+#[test]
+fn a_standby_without_the_counter_cannot_reverse_two_batches() {
+    let is_reversed = || {
+        let uses = || Uses::Keys([(hash_of(1), true)].into());
+        let (mut failing, mut other) =
+            (Order { counter: 100, ..Order::default() }, Order::default());
+        let first = failing.propose(1, uses(), 1, 0).max(other.propose(1, uses(), 1, 0)).unwrap();
+        // The first batch runs at the failing node. Its standby then takes part in the second.
+        let of_standby = Order::default().propose(2, uses(), 3, 0).unwrap();
+        let Some(of_other) = other.propose(2, uses(), 3, 0) else { return false };
+        other.commit(2, of_standby.max(of_other));
+        other.commit(1, first);
+        other.next() == Some(2)
+    };
+    assert!(!is_reversed());
+    TAKEN_OUT.set(Some(Rule::SameParties));
+    assert!(is_reversed());
 }
 
 #[test]
