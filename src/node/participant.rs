@@ -152,6 +152,7 @@ impl Node {
                 server.waiters.delegated.forget(&node.replication, id);
             }
             Verb::Seal => ledger.seal(id),
+            Verb::Sync => node.reply_durably(call.session),
             Verb::Commit { bytes_max } => {
                 let due = ledger.commit(id)?;
                 let writes = due.work.writes > 0;

@@ -24,7 +24,7 @@ use member::{MEMBERS_MAX, Member, Role, Way};
 use rustc_hash::FxHashMap;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 /// The most commands of a batch, and the most bytes of those. The first member may exceed that alone.
@@ -222,6 +222,8 @@ pub(crate) struct Scheduler {
     changed: Notify,
     /// The node at which the last batch had to wait for other workers. The next one waits there first, without locks.
     pub(crate) contested: Cell<Option<NodeId>>,
+    /// The parties of the last numbered batch whose prepare has synced their logs, and when that prepare was sent.
+    pub(crate) synced: RefCell<Option<(Vec<u8>, Instant)>>,
 }
 
 impl Scheduler {

@@ -239,6 +239,8 @@ pub(crate) struct Attempt {
     unconfirmed: Vec<usize>,
     /// The highest proposal, if its branches are ordered by numbers.
     number: Option<u64>,
+    /// Its numbered branches must be kept until the logs are synced.
+    needs_sync: bool,
 }
 
 impl Attempt {
@@ -266,6 +268,7 @@ impl Attempt {
             waited_at: None,
             unconfirmed: Vec::new(),
             number: None,
+            needs_sync: false,
         }
     }
 
@@ -701,7 +704,9 @@ impl Attempt {
             self.unconfirmed.extend((0..replies.len()).filter(|&at| replies[at].is_empty()));
             return Ok(NodeReplies::new(replies));
         }
-        self.end(Verb::End);
+        if !self.needs_sync {
+            self.end(Verb::End);
+        }
         Ok(NodeReplies::new(replies?))
     }
 

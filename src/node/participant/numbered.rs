@@ -17,7 +17,7 @@ use crate::resp::raw::encode_error;
 use crate::resp::{Error, Output, Proto, Reply};
 use crate::server::{Call, Client, Session};
 use crate::state::transactions::ledger::verb::Proposal;
-use crate::state::transactions::ledger::{ABORTED, Claim, Due, Work};
+use crate::state::transactions::ledger::{ABORTED, Claim, Due};
 use crate::state::transactions::packed::Unpacked;
 use crate::state::{Exposure, NodeHandle};
 use crate::stats::{Event, Timestamp, WorkerStats};
@@ -99,8 +99,7 @@ impl Node {
             let values = call.session.at_node.disk.as_mut().map(|disk| disk.take_current());
             work.values.extend(values.into_iter().flatten().filter(|read| read.has_room()));
             (work.packed, work.bytes) = (Some(Bytes::copy_from_slice(packed)), packed.len());
-            (work.keeps_outcome, work.needs_sync) = (keeps_outcome, needs_sync);
-            work.proposed_at = Some(call.now);
+            (work.keeps_outcome, work.proposed_at) = (keeps_outcome, Some(call.now));
             draft::check_size(server, work)
         })?;
         if keeps_outcome {
@@ -202,14 +201,14 @@ fn run(
     blocking::finish(node, &mut cx);
     if work.reply_bytes_max.is_some() {
         let reply = if has_lease() { output.take() } else { encode_error(&NO_LEASE) };
-        push_when_kept(node, (&work, commands), (id, client), reply);
+        push_when_kept(node, commands, (id, client), reply);
     }
 }
 
 /// Pushes the reply to a branch that has just run, as soon as neither a failover nor a crash can take back what it reveals.
 fn push_when_kept(
     node: &NodeHandle,
-    (work, commands): (&Work, &Commands<'_>),
+    commands: &Commands<'_>,
     (id, link): (u64, Arc<Client>),
     reply: Bytes,
 ) {
@@ -231,11 +230,8 @@ fn push_when_kept(
         // The standby was lost after the promise to commit, so this must not count as confirmed.
         return push(&link, &encode_error(&error));
     }
-    if work.needs_sync {
-        node.replication.demand_sync();
-    }
     let needs_standby = writes && server.config.min_replicas_to_write() > 0;
-    let (standby, log) = (node.replication.verdict(), node.log.settled(work.needs_sync));
+    let (standby, log) = (node.replication.verdict(), node.log.settled(false));
     spawn_local(async move {
         match tokio::join!(standby, log) {
             (verdict, true) if verdict.allows_reply(needs_standby) => push(&link, &reply),

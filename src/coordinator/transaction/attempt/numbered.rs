@@ -4,11 +4,16 @@
 use super::{Attempt, Halt, Participant, Phase};
 use crate::cluster::SlotTable;
 use crate::resp::raw::int;
+use crate::server::sleep;
 use crate::slot::Rules;
 use crate::state::colocation;
 use crate::state::transactions::ledger::Slots;
 use crate::state::transactions::ledger::verb::{Locking, Proposal, Verb};
 use crate::state::transactions::packed::Packer;
+use std::time::{Duration, Instant};
+
+/// Under load, the prepare of another batch syncs the logs within this time, so that a commit needs no sync of its own.
+const NEXT_SYNC: Duration = Duration::from_millis(30);
 
 impl Attempt {
     /// After a conflict, waits for shared locks on these slots.
@@ -44,7 +49,7 @@ impl Attempt {
         if has_other_rules || self.participants.len() > branches.len() {
             return Err(Halt::Again);
         }
-        let (epoch, parties) = (table.epoch(), &self.parties());
+        let (epoch, parties, sent) = (table.epoch(), &self.parties(), Instant::now());
         for ((one, branch), has_begun) in self.participants.iter().zip(branches).zip(have_begun) {
             let packed = &branch.bytes;
             let proposal = Proposal { epoch, parties, has_begun, writes, needs_sync, packed };
@@ -56,7 +61,29 @@ impl Attempt {
         let proposals = self.replies().await?;
         let proposals: Option<Vec<i64>> = proposals.iter().map(|reply| int(reply)).collect();
         let number = proposals.and_then(|all| all.into_iter().max()).ok_or(Halt::Again)?;
-        self.number = Some(number.unsigned_abs());
+        (self.number, self.needs_sync) = (Some(number.unsigned_abs()), needs_sync);
+        if needs_sync {
+            self.router.scheduler.synced.replace(Some((parties.clone(), sent)));
+        }
         Ok(())
+    }
+
+    /// Ends a committed batch that a power cut must not tear. Its clients need not wait for this. But no party may forget
+    /// the commit before all have synced it: one that comes back with only its prepare would abort.
+    pub(crate) async fn end_when_synced(&mut self) {
+        if !self.needs_sync || self.phase != Phase::Committing {
+            return;
+        }
+        let committed = Instant::now();
+        sleep(NEXT_SYNC).await;
+        let is_later =
+            |(parties, sent): &(_, Instant)| *parties == self.parties() && *sent > committed;
+        if !self.router.scheduler.synced.borrow().as_ref().is_some_and(is_later) {
+            self.tell_all(Verb::Sync, true);
+            if self.inbox.replies().await.is_err() {
+                return;
+            }
+        }
+        self.end(Verb::End);
     }
 }

@@ -46,6 +46,7 @@ impl Run {
         let replies = attempt.commit().await?;
         self.count_transactions(&answers);
         self.answer(attempt, answers, replies);
+        attempt.end_when_synced().await;
         Ok(())
     }
 

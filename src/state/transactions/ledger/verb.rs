@@ -50,7 +50,7 @@ pub(crate) struct Proposal<'a> {
     pub(crate) has_begun: bool,
     /// Some branch of the batch writes. Otherwise no party depends on another.
     pub(crate) writes: bool,
-    /// The batch has a transaction that a power cut must not tear.
+    /// The batch has a transaction that a power cut must not tear, so the reply waits until the logs are synced.
     pub(crate) needs_sync: bool,
     pub(crate) packed: &'a [u8],
 }
@@ -90,6 +90,8 @@ pub(crate) enum Verb<'a> {
     Decide { number: u64, bytes_max: u64 },
     /// Executes packed reads outside a transaction. The reply has theirs, and then the ages of their keys.
     Read { bytes_max: u64, packed: &'a [u8] },
+    /// Does nothing, but its reply waits until the logs of the node and its standby are synced.
+    Sync,
     /// Aborts the transaction, or forgets it after all have committed.
     End,
     /// Leaves the outcome to the parties (`cluster/commit.rs`).
@@ -211,6 +213,7 @@ impl<'a> Verb<'a> {
             }
             Verb::End => put(&[b"END"]),
             Verb::Seal => put(&[b"SEAL"]),
+            Verb::Sync => put(&[b"SYNC"]),
             Verb::Block(mode) => put(&[b"BLOCK", &mode.encode()]),
             Verb::Cancel => put(&[b"CANCEL"]),
             Verb::Forget => put(&[b"FORGET"]),
@@ -270,6 +273,7 @@ impl<'a> Verb<'a> {
             (b"COMMIT", 2) => Verb::Commit { bytes_max: number(args.at(1))? },
             (b"END", 1) => Verb::End,
             (b"SEAL", 1) => Verb::Seal,
+            (b"SYNC", 1) => Verb::Sync,
             (b"COUNT", 4) => {
                 let kind = [Kind::List, Kind::Zset]
                     .into_iter()
@@ -333,6 +337,7 @@ mod tests {
             (Verb::Commit { bytes_max: 80 }, "COMMIT 80"),
             (Verb::End, "END"),
             (Verb::Seal, "SEAL"),
+            (Verb::Sync, "SYNC"),
             (Verb::Block(mode), "BLOCK \x05\x03\x01 BLPOP k 0"),
             (Verb::Cancel, "CANCEL"),
             (Verb::Forget, "FORGET"),

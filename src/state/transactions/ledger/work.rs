@@ -54,8 +54,6 @@ pub(crate) struct Work {
     pub(crate) packed: Option<Bytes>,
     /// Set if its coordinator waits for the replies to these: the most bytes that those to each member may take.
     pub(crate) reply_bytes_max: Option<usize>,
-    /// These replies wait until the logs are synced.
-    pub(crate) needs_sync: bool,
     /// Its coordinator may ask a standby for the reply to the commit.
     pub(crate) keeps_outcome: bool,
     /// Its coordinator has read keys, and relies on their values until the commit.
