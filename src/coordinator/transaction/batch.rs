@@ -361,8 +361,9 @@ async fn submit_all(attempt: &mut Attempt, members: &[Member]) -> Result<Vec<Ans
         if is_enough && !answers.is_empty() {
             break;
         }
-        // A pipeline or an MGET takes locks only for a moment, and must not get a colocation rule for that.
-        let needs_transaction = member.wants_locks || member.role == Role::Single;
+        // A pipeline, an MGET or a DBSIZE takes locks only for a moment, and must not count as a transaction for that.
+        let only_looks = matches!(member.work, Work::Request(it, _) if concerns_all(it) && it.row.has(flag::READONLY));
+        let needs_transaction = (member.wants_locks || member.role == Role::Single) && !only_looks;
         attempt.begin_member(answers.len() as u16, member.mode.is_quiet, needs_transaction);
         if member.role == Role::Single {
             attempt.note_all_nodes();

@@ -63,6 +63,13 @@ fn only_requests_for_the_keys_of_a_branch_wait() {
     let cluster = Cluster::start(2);
     let [keys, free] = key_sets(&cluster);
     let mut coordinator = Coordinator::new(&cluster, PATIENT_MS);
+    // A link names its clients from its first wait on. That first request could belong to any client.
+    let early = unique();
+    coordinator.propose(1, &[(early, &appends(&keys)[1])]);
+    let mut first = begin(&cluster, &format!("GET {}", keys[1]));
+    assert_eq!(coordinator.say(1, early, &[b"END"]), ok());
+    assert_eq!(first.read().text(), keys[1]);
+
     let batch = coordinator.propose_each(&appends(&keys));
     coordinator.decide(0, batch);
     check(&cluster, &keys[..1], true);
