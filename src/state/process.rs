@@ -67,10 +67,10 @@ impl<M> Process<M> {
 
     /// Makes the ids of clients differ from those of other processes, and of earlier runs. A client may connect before its
     /// server has met any other, so the ids cannot be agreed on: they count from a random number. Two processes that each
-    /// accept a million connections share an id with a probability of one in two billion. The ids stay below 2^53, which
-    /// JavaScript can still represent.
+    /// accept a million connections share an id with a probability of one in 35 million. The ids have at most 14
+    /// digits, since Lua rounds longer numbers when it prints them.
     pub(crate) fn randomize_client_ids(&self) {
-        self.last_client_id.store(fastrand::u64(..1 << 52), SeqCst);
+        self.last_client_id.store(fastrand::u64(..1 << 46), SeqCst);
     }
 
     pub(crate) fn add(&self, member: &Arc<M>) {

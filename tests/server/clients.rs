@@ -51,7 +51,7 @@ fn ids_are_unique_and_all_clients_are_listed() {
     assert_eq!(monitor.cmd("MONITOR"), ok());
     let mut conns = Vec::from_iter((0..42).map(|it| servers[it % 3].conn()));
     let numbers = Vec::from_iter(conns.iter_mut().map(|conn| conn.cmd("CLIENT ID").int()));
-    assert!(numbers.iter().all(|id| (1..1 << 53).contains(id)), "{numbers:?}");
+    assert!(numbers.iter().all(|id| (1..10_i64.pow(14)).contains(id)), "{numbers:?}");
     assert!(numbers.iter().zip(&numbers[3..]).all(|(id, next)| id < next), "{numbers:?}");
     ids.extend(numbers.iter().map(i64::to_string));
     assert_eq!(ids.len(), 43);
