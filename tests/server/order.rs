@@ -276,3 +276,14 @@ fn a_silent_machine_stalls_others_no_longer_than_its_failover() {
         assert!(stall < failover + Duration::from_secs(1), "{stall:?} after {failover:?}");
     });
 }
+
+#[test]
+fn a_request_that_stays_incomplete_holds_up_no_earlier_one() {
+    let site = Site::new();
+    let servers = site.three("");
+    let mut conn = servers[0].conn();
+    conn.send_raw(format!("{}*2\r\n$3\r\nGET\r\n", for_each(KEYS, "SET k@ v\r\n")).as_bytes());
+    (0..KEYS).for_each(|_| assert_eq!(conn.read(), ok()));
+    conn.send_raw(b"$2\r\nk0\r\n");
+    assert_eq!(conn.read().text(), "v");
+}

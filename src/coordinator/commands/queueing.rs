@@ -222,7 +222,11 @@ impl Coordinator {
     ) -> Outcome {
         call.session.routing.in_flight = InFlight::Queued;
         let has_script = work.requests().any(|(found, _)| found.row.run.runs.is_some());
-        let way = self.way_of(call, work.requests(), work.bytes());
+        let way = match role {
+            // A batch of its own would conflict with the one that it means to join.
+            Role::Contender => Way::Locked,
+            _ => self.way_of(call, work.requests(), work.bytes()),
+        };
         let own = self.own_of(call, &work);
         // A batch bounds the size of its replies itself.
         let recipient = Recipient::Client(Caller::reserve(call, command, work.bytes(), true));

@@ -30,8 +30,10 @@ use tokio::sync::Notify;
 /// The most commands of a batch, and the most bytes of those. The first member may exceed that alone.
 const COMMANDS_MAX: usize = 8192;
 pub(crate) const BYTES_MAX: usize = 4 << 20;
-/// Interval at which a client that does not read its replies is checked.
-const UNREAD_CHECK: Duration = Duration::from_millis(2);
+/// Interval at which a client is checked that does not read its replies, or has sent a part of a request.
+const CLIENT_CHECK: Duration = Duration::from_millis(2);
+/// How long the first packets of a pipeline wait for the others. Those would otherwise wait for a whole batch.
+const ARRIVAL_MAX: Duration = Duration::from_millis(1);
 
 /// The members of one transaction.
 #[derive(Default)]
@@ -77,6 +79,8 @@ struct Connection {
     /// Those that are no guests, and those that are in a batch.
     hosts: usize,
     running: usize,
+    /// When its first member came, as long as its members wait for the rest of their pipeline.
+    arrives_since: Option<Instant>,
     /// During [`State::take_unlocked`]: the way of its waiting members, unless they must go on waiting.
     way: Option<Way>,
     /// Then also the position of its batch, once that has one of them.
@@ -100,8 +104,8 @@ struct State {
     /// Empty until the first member arrives.
     slots: Vec<Slot>,
     passes: u64,
-    /// A member waits until its client has read its replies.
-    has_unread: bool,
+    /// A member waits until its client has read its replies, or has sent the rest of a request.
+    awaits_client: bool,
     /// A connection has added a member behind others that have not started yet.
     has_grown: bool,
 }
@@ -132,10 +136,13 @@ impl State {
             .for_each(|it| it.way = (it.running == 0).then_some(Way::Checked));
         let mut is_any_ready = false;
         for member in &self.waiting {
-            if let Some(Connection { way: way @ Some(_), .. }) =
+            if let Some(Connection { way: way @ Some(_), arrives_since, .. }) =
                 self.connections.get_mut(&member.client.id)
             {
-                *way = (*way).max(Some(member.way)).filter(|_| !member.has_unread_replies());
+                let is_partial = member.client.connection_state.is_partial();
+                arrives_since.take_if(|since| !is_partial || since.elapsed() >= ARRIVAL_MAX);
+                let may_start = arrives_since.is_none() && !member.has_unread_replies();
+                *way = (*way).max(Some(member.way)).filter(|_| may_start);
                 is_any_ready = true;
             }
         }
@@ -178,11 +185,12 @@ impl State {
         let (mut first_of_client, mut may_start) = (HashMap::new(), Vec::new());
         for (at, member) in self.waiting.iter().enumerate() {
             let first = first_of_client.entry(member.client.id).or_insert_with(|| {
-                let is_running =
-                    self.connections.get(&member.client.id).is_some_and(|it| it.running > 0);
-                let has_unread = !is_running && member.has_unread_replies();
-                self.has_unread |= has_unread;
-                (!is_running && !has_unread).then_some(at)
+                let connection = self.connections.get(&member.client.id);
+                let is_running = connection.is_some_and(|it| it.running > 0);
+                let is_arriving = connection.is_some_and(|it| it.arrives_since.is_some());
+                let awaits_client = !is_running && (is_arriving || member.has_unread_replies());
+                self.awaits_client |= awaits_client;
+                (!is_running && !awaits_client).then_some(at)
             });
             let Some(earlier) = *first else {
                 may_start.push(false);
@@ -251,6 +259,11 @@ impl Scheduler {
         connection.members += 1;
         connection.hosts += usize::from(member.role != Role::Guest);
         let (is_first, is_running) = (connection.members == 1, connection.running > 0);
+        if is_first && member.role == Role::Transaction {
+            connection.arrives_since = Some(Instant::now());
+        } else if connection.arrives_since.is_some() {
+            self.changed.notify_one();
+        }
         state.has_grown |= !is_first && !is_running;
         let is_claimed = |slot: u16| state.slots[usize::from(slot)].is_claimed;
         if !is_first {
@@ -268,11 +281,11 @@ impl Scheduler {
 
     /// Waits until further members may be able to start.
     pub(crate) async fn due(&self) {
-        let has_unread = std::mem::take(&mut self.state.borrow_mut().has_unread);
+        let awaits_client = std::mem::take(&mut self.state.borrow_mut().awaits_client);
         tokio::select! {
             biased;
             () = self.changed.notified() => {}
-            () = async { Box::pin(sleep(UNREAD_CHECK)).await }, if has_unread => {}
+            () = async { Box::pin(sleep(CLIENT_CHECK)).await }, if awaits_client => {}
         }
     }
 

@@ -454,6 +454,12 @@ impl<S: Service> Connection<S> {
             let authenticated = self.session.is_authenticated();
             let waits = Waits::of(&worker.server, &self.session);
             let end = self.decode_batch(&mut batch, progress.consumed);
+            if Self::FORWARDS {
+                let decoded =
+                    batch.last().map_or(progress.consumed, |it| it.at + it.decoded.length);
+                let is_partial = matches!(end, BatchEnd::Input) && decoded < self.input.len();
+                self.session.client.connection_state.note_partial(is_partial);
+            }
             if let Some(names) = renames::of(&self.session) {
                 self.translate_batch(&mut batch, names);
             }

@@ -10,6 +10,7 @@ pub(crate) struct ConnectionState {
     logged_in: AtomicBool,
     coordinator: AtomicBool,
     transactions: AtomicBool,
+    partial: AtomicBool,
     surplus: AtomicBool,
     at_work: AtomicBool,
     reserved: AtomicBool,
@@ -80,6 +81,16 @@ impl ConnectionState {
 
     pub(crate) fn carries_transactions(&self) -> bool {
         self.transactions.load(Relaxed)
+    }
+
+    /// Records whether its input ends within a request, so that more is about to arrive.
+    #[inline]
+    pub(crate) fn note_partial(&self, is_partial: bool) {
+        self.partial.store(is_partial, Relaxed);
+    }
+
+    pub(crate) fn is_partial(&self) -> bool {
+        self.partial.load(Relaxed)
     }
 
     /// Records that there is no room for it as a client: this server is full, or a node that it needs.
