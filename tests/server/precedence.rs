@@ -146,7 +146,6 @@ fn a_password_of_config_set_holds_on_all_servers_until_a_flag_changes() {
     run(conn, "AUTH one");
     run(conn, "CONFIG SET requirepass two lfu-log-factor 4");
     assert_only(&servers, "two", "one");
-    assert_eq!(setting(conn, "requirepass"), "two");
     let stored = conn.cmd("LARDER SETTINGS");
     assert_eq!(Vec::from_iter(stored.items().iter().map(Value::text)), ["lfu-log-factor", "4"]);
     store(conn, 100);

@@ -18,8 +18,6 @@ use crate::store::Policy;
 pub(crate) struct Undo {
     /// The earlier values of those that are set already.
     earlier: Vec<(&'static Param, String)>,
-    /// The new `requirepass`, for CONFIG GET and CONFIG REWRITE at this server. The cluster stores only its hash.
-    password: Option<String>,
     /// Passwords are set last, since their earlier values are not known.
     secrets: Vec<(&'static Param, String)>,
 }
@@ -31,12 +29,6 @@ impl Undo {
 
     /// Sets the passwords if the cluster has stored the edit, and sets the other parameters back if not.
     pub(crate) fn finish(&self, server: &Server, is_stored: bool) {
-        if let (true, Some(password), Some(own)) =
-            (is_stored, &self.password, server.process.coordinator())
-            && own.config.set(Setting::Requirepass.param(), password).is_ok()
-        {
-            note_for_rewrite(&own, Setting::Requirepass.param(), password);
-        }
         let changes = if is_stored { &self.secrets } else { &self.earlier };
         let changes = Vec::from_iter(changes.iter().map(|(param, value)| (*param, value.as_str())));
         if !changes.is_empty()
@@ -87,8 +79,6 @@ pub(crate) fn edit(
         return Ok(Some(Edit::Users(password_change(password))));
     }
     if edit.is_some() {
-        let password = changes.iter().find(|(it, _)| Setting::Requirepass.is(it) && is_stored(it));
-        undo.password = password.map(|(_, password)| (*password).to_owned());
         changes.retain(|(param, _)| !is_stored(param));
         // If ACL defines the user `default`, the password is refused at once.
         let is_late = |param: &Param| {

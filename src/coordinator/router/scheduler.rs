@@ -33,7 +33,7 @@ pub(crate) const BYTES_MAX: usize = 4 << 20;
 /// Interval at which a client is checked that does not read its replies, or has sent a part of a request.
 const CLIENT_CHECK: Duration = Duration::from_millis(2);
 /// How long the first packets of a pipeline wait for the others. Those would otherwise wait for a whole batch.
-const ARRIVAL_MAX: Duration = Duration::from_millis(1);
+const ARRIVAL_MAX: Duration = Duration::from_millis(2);
 
 /// The members of one transaction.
 #[derive(Default)]
