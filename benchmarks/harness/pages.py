@@ -8,9 +8,9 @@ from harness.servers import ROOT, BenchError
 
 # Blocks that no page has. benchmarks/README.md links to their reports.
 REPORT_ONLY = {
-    "churn", "collection_waits", "connections", "conversations", "counts", "curve", "elements", "events", "expiry", "idle",
-    "io_threads", "membership", "moderation", "moving", "proxies", "statistics", "sweeps", "throughput", "transactions",
-    "workers",
+    "atomicity", "churn", "collection_waits", "connections", "conversations", "counts", "curve", "elements", "events",
+    "expiry", "idle", "io_threads", "membership", "moderation", "moving", "proxies", "statistics", "sweeps", "throughput",
+    "transactions", "workers",
 }
 
 
