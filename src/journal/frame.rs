@@ -57,14 +57,44 @@ pub(crate) fn note(out: &mut Vec<u8>, kind: u8, note: &[u8]) {
     });
 }
 
+/// Takes the first frame of some bytes, if that is whole. Returns its kind and its content.
+fn take_first<'a>(frames: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+    let (head, rest) = frames.split_first_chunk()?;
+    let (kind, len) = parse_head(*head).ok()?;
+    let (content, rest) = rest.split_at_checked(usize::try_from(len).ok()?)?;
+    *frames = rest;
+    Some((kind, content))
+}
+
 /// Returns the kind and the content of each note in such frames.
 pub(crate) fn notes(mut frames: &[u8]) -> Result<Vec<(u8, &[u8])>, Damaged> {
     let mut notes = Vec::new();
-    while let Some((head, rest)) = frames.split_first_chunk() {
-        let len = usize::try_from(parse_head(*head)?.1).map_err(|_| Damaged)?;
-        let (content, rest) = rest.split_at_checked(len).ok_or(Damaged)?;
+    while let Some((_, content)) = take_first(&mut frames) {
         notes.push(content.split_first().map(|(&kind, note)| (kind, note)).ok_or(Damaged)?);
-        frames = rest;
     }
     frames.is_empty().then_some(notes).ok_or(Damaged)
+}
+
+/// Returns whether these bytes begin with a whole round.
+pub(crate) fn has_round(mut frames: &[u8]) -> bool {
+    std::iter::from_fn(|| take_first(&mut frames))
+        .any(|(kind, _)| matches!(kind, PARTIAL | COMPLETE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_counts_only_with_its_last_byte() {
+        let mut frames = Vec::new();
+        append(&mut frames, RECORDS, |out| out.extend([COMPLETE; 20]));
+        note(&mut frames, 1, &[]);
+        append(&mut frames, COMPLETE, |out| out.extend([0; 8]));
+        let whole = frames.len();
+        append(&mut frames, RECORDS, |out| out.push(0));
+        for len in 0..=frames.len() {
+            assert_eq!(has_round(&frames[..len]), len >= whole, "{len}");
+        }
+    }
 }

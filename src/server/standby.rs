@@ -169,7 +169,7 @@ impl Standby<'_> {
         let kept = self.begin(inlet)?;
         let first = kept.unwrap_or(Position { first_stream: number, rounds: 0 });
         let (mut at, mut is_filled, mut is_in_sync) = (first, kept.is_some(), false);
-        let (mut round, mut bytes) = (Vec::new(), 0_u64);
+        let (mut round, mut bytes, mut unconfirmed) = (Vec::new(), 0_u64, 0);
         let runtime = tokio::runtime::Builder::new_current_thread().build()?;
         loop {
             let (kind, len) = inlet.head()?;
@@ -205,19 +205,24 @@ impl Standby<'_> {
             })?;
             bytes = 0;
             inlet.forget();
-            if clock_lag.is_some() {
-                // A fill must not outrun the disk, and the log must have all of it before a table calls it in sync.
-                let logged = node.log.settled(std::mem::take(&mut self.needs_sync) || !is_in_sync);
-                self.pulse.work();
-                let is_logged = runtime.block_on(logged);
-                self.pulse.rest();
-                ensure!(is_logged, "the standby cannot write its append-only file");
+            unconfirmed += usize::from(clock_lag.is_some());
+            // The rounds that have arrived during one sync share the next. Otherwise the last would wait for a sync of each.
+            let shares_sync =
+                || is_in_sync && inlet.has_round() && (self.needs_sync || node.log.awaits_sync());
+            if clock_lag.is_none() || shares_sync() {
+                continue;
             }
+            // A fill must not outrun the disk, and the log must have all of it before a table calls it in sync.
+            let logged = node.log.settled(std::mem::take(&mut self.needs_sync) || !is_in_sync);
+            self.pulse.work();
+            let is_logged = runtime.block_on(logged);
+            self.pulse.rest();
+            ensure!(is_logged, "the standby cannot write its append-only file");
             if kind == frame::COMPLETE && !std::mem::replace(&mut is_in_sync, true) {
                 node.replication.hold_copy(number, false);
                 node.replication.enter(number, Phase::InSync);
             }
-            if clock_lag.is_some() {
+            for _ in 0..std::mem::take(&mut unconfirmed) {
                 replied_ms[0] = now_us() / 1000;
                 replied_ms.rotate_left(1);
                 inlet.send(&[frame::APPLIED])?;

@@ -16,7 +16,7 @@ fn send_script(conn: &mut Conn, key: &str, channel: &str) {
     conn.send_raw(format!("*5\r\n{}", words.concat()).as_bytes());
 }
 
-/// Runs the script while the `node` of its channel is frozen: alone, in a transaction, and in one with WATCH.
+/// Runs the script while the `node` that publishes is frozen: alone, in a transaction, and in one with WATCH.
 fn check(server: &Server, node: &Server, key: &str, channel: &str) {
     let (mut subscriber, mut conn) = (node.conn(), server.conn());
     assert_eq!(subscriber.cmd(&format!("SUBSCRIBE {channel}")).items().len(), 3);
@@ -65,7 +65,10 @@ fn a_script_of_a_fixed_list_is_answered_after_its_messages() {
 fn a_script_of_a_cluster_is_answered_after_its_messages() {
     let cluster = Cluster::start(2);
     let keys = cluster.owned_keys("key", 1).concat();
-    for server in [&cluster.nodes[0].server, &cluster.coordinators[0].server] {
-        check(server, &cluster.nodes[1].server, &keys[0], &keys[1]);
+    // The node of slot 0 publishes, and either node can have that slot.
+    let publishing = usize::from(cluster.nodes[0].server.conn().cmd("GET {06S}") != Value::Null);
+    let other = 1 - publishing;
+    for server in [&cluster.nodes[other].server, &cluster.coordinators[0].server] {
+        check(server, &cluster.nodes[publishing].server, &keys[other], &keys[publishing]);
     }
 }

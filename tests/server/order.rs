@@ -286,4 +286,7 @@ fn a_request_that_stays_incomplete_holds_up_no_earlier_one() {
     (0..KEYS).for_each(|_| assert_eq!(conn.read(), ok()));
     conn.send_raw(b"$2\r\nk0\r\n");
     assert_eq!(conn.read().text(), "v");
+
+    conn.send_raw(format!("{}MULTI\r\n", for_each(KEYS, "SET k@ w\r\n")).as_bytes());
+    (0..=KEYS).for_each(|_| assert_eq!(conn.read(), ok()));
 }

@@ -32,8 +32,10 @@ const COMMANDS_MAX: usize = 8192;
 pub(crate) const BYTES_MAX: usize = 4 << 20;
 /// Interval at which a client is checked that does not read its replies, or has sent a part of a request.
 const CLIENT_CHECK: Duration = Duration::from_millis(2);
-/// How long the first packets of a pipeline wait for the others. Those would otherwise wait for a whole batch.
-const ARRIVAL_MAX: Duration = Duration::from_millis(2);
+/// How long the first packets of a pipeline wait for the next one, and for all. The later packets would otherwise wait for a
+/// whole batch. TCP spreads the packets of one write over a part of a round trip.
+const NEXT_PACKET_MAX: Duration = Duration::from_millis(3);
+const ARRIVAL_MAX: Duration = Duration::from_millis(20);
 
 /// The members of one transaction.
 #[derive(Default)]
@@ -72,6 +74,30 @@ impl Batch {
     }
 }
 
+/// How far a pipeline has arrived.
+struct Arrival {
+    began: Instant,
+    /// The number of the connection's members, and when the queue first had that many.
+    members: usize,
+    grew: Instant,
+}
+
+impl Arrival {
+    fn begin() -> Self {
+        let now = Instant::now();
+        Arrival { began: now, members: 1, grew: now }
+    }
+
+    /// Returns whether a pipeline that has so many members now has waited long enough for its rest.
+    fn is_overdue(&mut self, members: usize) -> bool {
+        let now = Instant::now();
+        if std::mem::replace(&mut self.members, members) != members {
+            self.grew = now;
+        }
+        now >= (self.grew + NEXT_PACKET_MAX).min(self.began + ARRIVAL_MAX)
+    }
+}
+
 /// The unanswered members of a connection.
 #[derive(Default)]
 struct Connection {
@@ -79,8 +105,8 @@ struct Connection {
     /// Those that are no guests, and those that are in a batch.
     hosts: usize,
     running: usize,
-    /// When its first member came, as long as its members wait for the rest of their pipeline.
-    arrives_since: Option<Instant>,
+    /// Present as long as its members wait for the rest of their pipeline.
+    arrival: Option<Arrival>,
     /// During [`State::take_unlocked`]: the way of its waiting members, unless they must go on waiting.
     way: Option<Way>,
     /// Then also the position of its batch, once that has one of them.
@@ -136,12 +162,12 @@ impl State {
             .for_each(|it| it.way = (it.running == 0).then_some(Way::Checked));
         let mut is_any_ready = false;
         for member in &self.waiting {
-            if let Some(Connection { way: way @ Some(_), arrives_since, .. }) =
+            if let Some(Connection { way: way @ Some(_), arrival, members, .. }) =
                 self.connections.get_mut(&member.client.id)
             {
                 let is_partial = member.client.connection_state.is_partial();
-                arrives_since.take_if(|since| !is_partial || since.elapsed() >= ARRIVAL_MAX);
-                let may_start = arrives_since.is_none() && !member.has_unread_replies();
+                arrival.take_if(|it| !is_partial || it.is_overdue(*members));
+                let may_start = arrival.is_none() && !member.has_unread_replies();
                 *way = (*way).max(Some(member.way)).filter(|_| may_start);
                 is_any_ready = true;
             }
@@ -187,7 +213,7 @@ impl State {
             let first = first_of_client.entry(member.client.id).or_insert_with(|| {
                 let connection = self.connections.get(&member.client.id);
                 let is_running = connection.is_some_and(|it| it.running > 0);
-                let is_arriving = connection.is_some_and(|it| it.arrives_since.is_some());
+                let is_arriving = connection.is_some_and(|it| it.arrival.is_some());
                 let awaits_client = !is_running && (is_arriving || member.has_unread_replies());
                 self.awaits_client |= awaits_client;
                 (!is_running && !awaits_client).then_some(at)
@@ -260,8 +286,8 @@ impl Scheduler {
         connection.hosts += usize::from(member.role != Role::Guest);
         let (is_first, is_running) = (connection.members == 1, connection.running > 0);
         if is_first && member.role == Role::Transaction {
-            connection.arrives_since = Some(Instant::now());
-        } else if connection.arrives_since.is_some() {
+            connection.arrival = Some(Arrival::begin());
+        } else if connection.arrival.is_some() {
             self.changed.notify_one();
         }
         state.has_grown |= !is_first && !is_running;

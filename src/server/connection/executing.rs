@@ -449,17 +449,12 @@ impl<S: Service> Connection<S> {
         let mut progress = Progress::new(false);
         let mut turn = TURN_REQUESTS;
         self.session.client.connection_state.reserve(true);
+        let mut needs_input = false;
         loop {
             log_in_if_open(&worker.server, &mut self.session);
             let authenticated = self.session.is_authenticated();
             let waits = Waits::of(&worker.server, &self.session);
             let end = self.decode_batch(&mut batch, progress.consumed);
-            if Self::FORWARDS {
-                let decoded =
-                    batch.last().map_or(progress.consumed, |it| it.at + it.decoded.length);
-                let is_partial = matches!(end, BatchEnd::Input) && decoded < self.input.len();
-                self.session.client.connection_state.note_partial(is_partial);
-            }
             if let Some(names) = renames::of(&self.session) {
                 self.translate_batch(&mut batch, names);
             }
@@ -484,7 +479,10 @@ impl<S: Service> Connection<S> {
                     }
                 }
                 BatchEnd::Full => {}
-                BatchEnd::Input => break,
+                BatchEnd::Input => {
+                    needs_input = true;
+                    break;
+                }
                 BatchEnd::Error(error) => {
                     let error = Error::from_parts(&[b"ERR Protocol error: ", &error.0]);
                     let mut replies = self.replies.borrow_mut();
@@ -500,6 +498,10 @@ impl<S: Service> Connection<S> {
         batch.clear();
         *worker.batch.borrow_mut() = batch;
         self.input.consume(progress.consumed);
+        if Self::FORWARDS {
+            let is_partial = !self.input.is_empty() || self.session.queue.is_some();
+            self.session.client.connection_state.note_partial(needs_input && is_partial);
+        }
         if self.session.at_node.disk.is_some() {
             self.wait_for_disk();
         }

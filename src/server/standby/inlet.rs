@@ -127,6 +127,11 @@ impl Inlet<'_> {
         &self.buffer[place]
     }
 
+    /// Returns whether all of the next round has been received.
+    pub(super) fn has_round(&self) -> bool {
+        frame::has_round(self.get(self.unread.clone()))
+    }
+
     /// Drops the frames that were read.
     pub(super) fn forget(&mut self) {
         if self.unread.start < self.unread.len() {

@@ -83,7 +83,7 @@ impl ConnectionState {
         self.transactions.load(Relaxed)
     }
 
-    /// Records whether its input ends within a request, so that more is about to arrive.
+    /// Records whether its input ends within a request or a MULTI, so that more is about to arrive.
     #[inline]
     pub(crate) fn note_partial(&self, is_partial: bool) {
         self.partial.store(is_partial, Relaxed);
