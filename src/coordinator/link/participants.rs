@@ -13,6 +13,7 @@ use crate::resp::Socket;
 use crate::resp::raw::{first_line, int, is_busy, text};
 use crate::resp::{Error, Proto, parse_int};
 use crate::server::descriptors::Purpose;
+use crate::server::sleep;
 use crate::state::transactions::ledger::ABORTED;
 use crate::state::transactions::ledger::verb::Verb;
 use crate::task::spawn_local;
@@ -23,7 +24,11 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 use tokio::sync::{Notify, OnceCell};
+
+/// How long the END of a committed transaction waits for other requests, with which it shares packets and rounds.
+const END_DELAY: Duration = Duration::from_millis(25);
 
 /// Collects the replies to one attempt of a transaction.
 pub(crate) struct Inbox {
@@ -119,12 +124,39 @@ pub(crate) struct Line {
     side: Side<Awaited, ()>,
     /// The transactions that wait for locks, or for their turn after the commit.
     waiting: RefCell<HashMap<u64, Awaited>>,
+    /// The committed transactions whose END has yet to be sent. `None` while no timer would send those.
+    ended: RefCell<Option<Vec<Rc<Inbox>>>>,
     is_closed: Cell<bool>,
 }
 
 impl Line {
     /// Sends a verb, followed by the arguments of an encoded command, if that is not empty.
     pub(crate) fn send(&self, inbox: &Rc<Inbox>, verb: Verb<'_>, command: &[u8], keeps: bool) {
+        self.send_ends();
+        self.send_one(inbox, verb, command, keeps);
+    }
+
+    /// Sends END with the next request, or after [`END_DELAY`]. The transaction must hold no locks at the node.
+    pub(crate) fn end_later(self: &Rc<Self>, inbox: &Rc<Inbox>) {
+        let mut ended = self.ended.borrow_mut();
+        if ended.is_none() {
+            let line = self.clone();
+            spawn_local(async move {
+                sleep(END_DELAY).await;
+                line.send_ends();
+                line.ended.take();
+            });
+        }
+        ended.get_or_insert_default().push(inbox.clone());
+    }
+
+    fn send_ends(&self) {
+        for inbox in self.ended.borrow_mut().iter_mut().flat_map(|it| it.drain(..)) {
+            self.send_one(&inbox, Verb::End, b"", false);
+        }
+    }
+
+    fn send_one(&self, inbox: &Rc<Inbox>, verb: Verb<'_>, command: &[u8], keeps: bool) {
         inbox.missing.update(|missing| missing + 1);
         // Even a reply that cannot come gets its place. Otherwise the next participant's reply would count as this one's.
         let mut replies = inbox.replies.borrow_mut();
@@ -255,8 +287,8 @@ impl ParticipantLink {
         })?;
         let party = text(&reply).and_then(Party::decode);
         let party = party.ok_or_else(|| refusal(&reply).unwrap_or(Error::CLUSTER_DOWN))?;
-        let (side, (waiting, is_closed)) = (Side::new(control.clone()), Default::default());
-        let line = Rc::new(Line { party, side, waiting, is_closed });
+        let (side, (waiting, ended, is_closed)) = (Side::new(control.clone()), Default::default());
+        let line = Rc::new(Line { party, side, waiting, ended, is_closed });
         spawn_local(line.clone().serve(socket, term));
         Ok(line)
     }
@@ -295,6 +327,7 @@ mod tests {
                 party: Party { node: Default::default(), run: 0, link: 0 },
                 side: Side::new(control.clone()),
                 waiting: RefCell::default(),
+                ended: RefCell::default(),
                 is_closed: Cell::new(is_closed),
             };
             line.send(&inbox, Verb::Commit { bytes_max: 100 }, b"", true);

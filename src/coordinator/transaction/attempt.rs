@@ -408,6 +408,11 @@ impl Attempt {
         self.participants.clear();
     }
 
+    /// Lets the participants forget a commit that all have confirmed. They have released its locks, so that is not urgent.
+    fn end_committed(&mut self) {
+        self.participants.drain(..).for_each(|one| one.line.end_later(&self.inbox));
+    }
+
     /// Counts a reply that is kept until the commit.
     pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), Error> {
         self.kept += bytes;
@@ -704,7 +709,9 @@ impl Attempt {
             self.unconfirmed.extend((0..replies.len()).filter(|&at| replies[at].is_empty()));
             return Ok(NodeReplies::new(replies));
         }
-        if !self.needs_sync {
+        if replies.is_ok() && !self.needs_sync {
+            self.end_committed();
+        } else if !self.needs_sync {
             self.end(Verb::End);
         }
         Ok(NodeReplies::new(replies?))

@@ -84,6 +84,6 @@ impl Attempt {
                 return;
             }
         }
-        self.end(Verb::End);
+        self.end_committed();
     }
 }
