@@ -408,11 +408,6 @@ impl Attempt {
         self.participants.clear();
     }
 
-    /// Lets the participants forget a commit that all have confirmed. They have released its locks, so that is not urgent.
-    fn end_committed(&mut self) {
-        self.participants.drain(..).for_each(|one| one.line.end_later(&self.inbox));
-    }
-
     /// Counts a reply that is kept until the commit.
     pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), Error> {
         self.kept += bytes;
@@ -709,9 +704,11 @@ impl Attempt {
             self.unconfirmed.extend((0..replies.len()).filter(|&at| replies[at].is_empty()));
             return Ok(NodeReplies::new(replies));
         }
-        if replies.is_ok() && !self.needs_sync {
-            self.end_committed();
-        } else if !self.needs_sync {
+        if self.needs_sync {
+            // It ends when all parties have synced the commit.
+        } else if replies.is_ok() && self.number.is_some() {
+            self.end_numbered();
+        } else {
             self.end(Verb::End);
         }
         Ok(NodeReplies::new(replies?))

@@ -84,6 +84,12 @@ impl Attempt {
                 return;
             }
         }
-        self.end_committed();
+        self.end_numbered();
+    }
+
+    /// Lets the participants forget a commit that all have confirmed, which is not urgent. A batch with locks ends at once
+    /// instead: that batch may have all slots of a node, and would cancel a handover of slots until its end.
+    pub(super) fn end_numbered(&mut self) {
+        self.participants.drain(..).for_each(|one| one.line.end_later(&self.inbox));
     }
 }
