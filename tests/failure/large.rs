@@ -169,8 +169,8 @@ fn requests_of_closed_clients_are_bounded() {
         Server::spawn(&[&["coordinator", "127.0.0.1:0", &node], &options[..]].concat());
     let mut other = coordinator.conn();
     let value = vec![b'x'; 4_000_000];
-    // The node and the system take up to 10 MB of these 40.
-    for _ in 0..10 {
+    // The node and the buffers of the system take up to 40 MB of these 80.
+    let refusal = (0..20).find_map(|_| {
         let mut conn = coordinator.conn();
         let id = conn.cmd("CLIENT ID").int();
         conn.send_raw(&request(&[b"SET", b"k", &value]));
@@ -179,9 +179,11 @@ fn requests_of_closed_clients_are_bounded() {
             let line = clients.lines().find(|line| line.starts_with(&format!("id={id} ")));
             line.is_some_and(|line| line.contains(" cmd=set "))
         });
+        let reply = conn.try_read(Duration::from_millis(20));
         assert_eq!(other.cmd(&format!("CLIENT KILL ID {id}")), Value::Int(1));
-    }
-    let text = coordinator.conn().args(&[b"SET", b"k", &value]).text();
+        reply
+    });
+    let text = refusal.expect("all requests are kept").text();
     assert!(text.contains("exceed maxmemory-clients; nothing was executed"), "{text}");
 }
 

@@ -190,15 +190,21 @@ fn invalidations_are_redirected_to_another_server() {
     wait_for("one connection is left", || info(&mut there, "cluster_connections") == 1);
 
     assert_eq!(writer.cmd(&format!("CLIENT KILL ID {id}")).int(), 1);
-    reader.cmd("GET key:0");
+    // A link of the second client that comes up late invalidates all keys, so the reader may get further notices.
+    let notice = Value::Push(vec![bulk("tracking-redir-broken"), Value::Int(id)]);
+    let reply = |conn: &mut Conn, line: &str| {
+        conn.send(line);
+        std::iter::repeat_with(|| conn.read()).find(|it| *it != notice).unwrap()
+    };
+    assert_eq!(reply(&mut reader, "GET key:0"), bulk("1"));
     assert_eq!(writer.cmd("DEL key:0").int(), 1);
-    assert_eq!(reader.read(), Value::Push(vec![bulk("tracking-redir-broken"), Value::Int(id)]));
-    assert!(own(&mut reader, "flags").contains('R'));
-    assert_eq!(reader.cmd(&track).text(), unknown);
+    assert_eq!(reader.read(), notice);
+    assert!(field(&reply(&mut reader, "CLIENT INFO").text(), "flags").contains('R'));
+    assert_eq!(reply(&mut reader, &track).text(), unknown);
 
     // The connection ends with the last client that needs it.
     let id = there.cmd("CLIENT ID").int();
-    assert_eq!(reader.cmd(&format!("CLIENT TRACKING ON REDIRECT {id}")), ok());
+    assert_eq!(reply(&mut reader, &format!("CLIENT TRACKING ON REDIRECT {id}")), ok());
     wait_for("the new connection is the only one", || info(&mut there, "cluster_connections") == 1);
     drop(reader);
     wait_for("no connection is left", || info(&mut there, "cluster_connections") == 0);
