@@ -112,8 +112,8 @@ fn three_servers_leave_no_fragment_of_an_unreadable_value() {
     assert_eq!(conn.cmd("DBSIZE").int(), 0);
 }
 
-#[test]
-fn a_transaction_in_steps_leaves_no_fragment_of_an_unreadable_value() {
+/// Changes unreadable values in a transaction, and returns how many of its commands have failed.
+fn change_unreadable_values() -> usize {
     let site = site_with_bad_disks();
     let server = site.alone(&format!("--dir d --maxdisk 200mb --disk-at-once yes {ALL_KEYS}"));
     let conn = &mut server.conn();
@@ -125,10 +125,16 @@ fn a_transaction_in_steps_leaves_no_fragment_of_an_unreadable_value() {
     // A key that is evicted before its first command starts anew, as those do whose values are read before the transaction.
     let is_new = |pair: &&[Value]| **pair == [Value::Int(1), Value::Int(2)];
     let failed = Vec::from_iter(replies.chunks(2).filter(|pair| !is_new(pair)).flatten());
-    assert!(
-        !failed.is_empty() && failed.iter().all(|it| it.text().contains("its key was evicted"))
-    );
+    let is_evicted = |it: &&Value| it.text().contains("its key was evicted");
+    assert!(failed.iter().all(is_evicted), "{failed:?}");
     assert_eq!(conn.cmd("DBSIZE").int(), 900 - failed.len() as i64 / 2);
+    failed.len()
+}
+
+#[test]
+fn a_transaction_in_steps_leaves_no_fragment_of_an_unreadable_value() {
+    // Now and then, all values are read before the transaction, and no command fails.
+    assert!((0..10).any(|_| change_unreadable_values() > 0));
 }
 
 #[test]
