@@ -79,7 +79,9 @@ pub(crate) use replay::{Missing, Replay};
 pub(crate) use replicas::{Copies, NO_LOG, ReplicaWait, is_logging, standby_logs};
 pub(crate) use room::{adds_elements, bound_of, freed_bytes, make_room, stored_bytes};
 pub use row::Command;
-pub(crate) use row::{Burst, Combine, Context, PredictedSession, Runs, Start, Waits, Walk};
+pub(crate) use row::{
+    Burst, Combine, Context, PredictedSession, Runs, Start, Waits, Walk, may_block,
+};
 pub(crate) use scratch::Scratch;
 pub(crate) use scripting::scripts::{
     check_debugging, knows_script, learn_script, may_write, script_keys, script_named, with_node,

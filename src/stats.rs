@@ -401,7 +401,7 @@ impl Stats {
             self.all().map(|it| counter(it).load(Relaxed)).sum::<u64>()
         };
         [
-            self.all().map(reads).sum(),
+            self.workers[..self.of_scripts().len()].iter().map(reads).sum::<u64>() + without_link,
             without_link + sum(|it| &it.local_reads),
             sum(|it| &it.standby_reads),
         ]

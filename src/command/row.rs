@@ -1,6 +1,8 @@
 //! A row of the command table: the specification of a command, and the functions that execute it.
 
 use super::columns::{Across, Action, Check, Outage, Runner};
+use super::index::Found;
+use super::types::sort;
 use crate::resp::{Args, Error, Proto, Reply};
 use crate::spec::{Group, Keys, Lock, Route, Spec, flag};
 use crate::state::{BlockingRequest, Server, Session};
@@ -256,10 +258,22 @@ pub(crate) trait Walk {
 pub(crate) type Start = fn(&mut Context<'_, '_>, Args<'_>) -> Result<Box<dyn Walk>, Error>;
 
 impl Command {
-    /// Returns whether a standby may answer it.
+    /// Returns whether a request that does not block reads only the keys that it names, and changes nothing.
     #[inline]
-    pub(crate) fn suits_standbys(&self) -> bool {
+    pub(crate) fn reads_plainly(&self, args: Args<'_>) -> bool {
         self.is_plain_read()
+            || !self.has(flag::WRITE)
+                && match self.across {
+                    Across::ReadStreams(..) => true,
+                    Across::Sort => sort::has_no_patterns(args),
+                    _ => false,
+                }
+    }
+
+    /// Returns whether a standby may answer a request that does not block.
+    #[inline]
+    pub(crate) fn suits_standbys(&self, args: Args<'_>) -> bool {
+        self.reads_plainly(args)
             && self.flags & (flag::MAY_REPLICATE | flag::ADMIN) == 0
             && self.action != Action::ShowsLayout
     }
@@ -270,4 +284,10 @@ impl Command {
         self.flags & (flag::WRITE | flag::MAY_REPLICATE | flag::FILLS) != 0
             || self.run.runs.is_some() && !self.has(flag::READONLY)
     }
+}
+
+/// Returns whether a request outside of MULTI may block its client.
+#[inline]
+pub(crate) fn may_block(found: Found, args: Args<'_>) -> bool {
+    found.row.run.wait.is_some_and(|wait| !matches!(wait(args), Ok(None)))
 }

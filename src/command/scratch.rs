@@ -5,7 +5,7 @@ use super::row::Context;
 use crate::config::Config;
 use crate::resp::{Args, Output, Proto, Reply};
 use crate::state::{Role, Server, Session};
-use crate::store::{Policy, Store};
+use crate::store::{Policy, Store, Stored};
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -30,6 +30,26 @@ impl Default for Scratch {
 }
 
 impl Scratch {
+    /// Executes a command that only reads on these values, and leaves none of them behind. No value counts as expired.
+    pub(crate) fn read<'k>(
+        &mut self,
+        values: impl Iterator<Item = (&'k [u8], Stored)>,
+        proto: Proto,
+        args: Args<'_>,
+    ) -> Bytes {
+        let store = self.store.clone();
+        let lock = |key| store.lock_keys(0, 0, std::iter::once(key));
+        let put = |(key, value)| {
+            lock(key).put_back(key, value);
+            key
+        };
+        let keys = Vec::from_iter(values.map(put));
+        self.now = 0;
+        let reply = self.execute(0, proto, args);
+        keys.into_iter().for_each(|key| drop(lock(key).take_out(key)));
+        reply
+    }
+
     /// Executes a command. Returns its reply, which may be an error.
     pub(crate) fn execute(&mut self, db: u8, proto: Proto, args: Args<'_>) -> Bytes {
         let mut output = Output::with_capacity(64);

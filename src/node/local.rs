@@ -8,7 +8,9 @@
 use super::local_reads::LocalReads;
 use super::{Node, prefetch, service};
 use crate::command::scripting::libraries;
-use crate::command::{self, Found, Route, Runs, flag, knows_script, queued, script_named};
+use crate::command::{
+    self, Found, Route, Runs, flag, knows_script, may_block, queued, script_named,
+};
 use crate::coordinator::{Coordinator, Place};
 use crate::resp::{Args, ArgsBuf, Error};
 use crate::script::Flags;
@@ -310,7 +312,7 @@ impl Local {
                 && router.is_atomic(found)
         };
         // Only the primary sends invalidations, and knows of watched keys.
-        let is_free = (row.suits_standbys() || is_reading_script())
+        let is_free = (row.suits_standbys(args) && !may_block(found, args) || is_reading_script())
             && call.replies.borrow().waiting() == 0
             && session.caching.is_none()
             && session.watching.is_none()
@@ -437,7 +439,7 @@ impl Service for Local {
         let router = self.coordinator.router();
         let index = match self.place_of_slot(router.sole(), slot) {
             Place::Local(index) => Some(index),
-            Place::Remote if found.row.suits_standbys() => router.local_standby(slot),
+            Place::Remote if found.row.suits_standbys(args) => router.local_standby(slot),
             _ => None,
         };
         let Some(index) = index else { return slot.into() };

@@ -7,6 +7,7 @@ use crate::server::local::{LocalNode, LocalNodes};
 use crate::server::{Client, Session};
 use crate::state::colocation;
 use crate::stats::Timestamp;
+use crate::store::Stored;
 use bytes::Bytes;
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -27,9 +28,9 @@ impl LocalReads {
 impl ReadsHere for LocalReads {
     fn read(
         &self,
-        index: usize,
-        is_standby: bool,
+        (index, is_standby): (usize, bool),
         request: (&[u8], usize),
+        values: Option<&mut Vec<Option<Stored>>>,
     ) -> Option<Result<Bytes, Error>> {
         let new = |LocalNode { handle, .. }: &LocalNode| {
             let session = participant::stand_in(Client::inner(0), &handle.server);
@@ -51,8 +52,12 @@ impl ReadsHere for LocalReads {
         let (mut output, now) =
             (Output::with_capacity(request.0.len()), server.wall.ms(Timestamp::now()));
         let client = (&mut *session.borrow_mut(), &**server.stats.worker(self.worker), now);
-        let done =
-            reader.read(client, request, is_standby, &mut Reply::new(&mut output, Proto::Resp2));
+        let done = reader.read(
+            client,
+            request,
+            (is_standby, values),
+            &mut Reply::new(&mut output, Proto::Resp2),
+        );
         Some(done.map(|()| output.take()))
     }
 }

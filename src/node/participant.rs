@@ -155,7 +155,7 @@ impl Node {
             Verb::Settle => {}
             Verb::ReadCopy { bytes_max, packed } => {
                 let reader = (&mut *call.session, &**call.stats, call.now);
-                return self.read(reader, (packed, bytes_max as usize), true, reply);
+                return self.read(reader, (packed, bytes_max as usize), (true, None), reply);
             }
             Verb::Sync => node.reply_durably(call.session),
             Verb::Commit { bytes_max } => {
@@ -202,7 +202,7 @@ impl Node {
             }
             Verb::Read { bytes_max, packed } => {
                 let reader = (&mut *call.session, &**call.stats, call.now);
-                return self.read(reader, (packed, bytes_max as usize), false, reply);
+                return self.read(reader, (packed, bytes_max as usize), (false, None), reply);
             }
             Verb::Count { db, kind, key } => {
                 // `work` refuses a branch without locks. The coordinator cannot tell an aborted wait from a granted

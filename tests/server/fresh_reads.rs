@@ -6,6 +6,7 @@
 use super::clocks::{set_clock, site_with_clocks};
 use super::local_reads::places;
 use super::*;
+use crate::cluster::atomic::exec;
 use crate::cluster::load::{Stop, seed_and_seconds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -15,6 +16,9 @@ use std::time::Instant;
 /// The keys `a<n>` and `b<n>` are counted up together.
 const PAIRS: usize = 24;
 const REPLY: Duration = Duration::from_millis(700);
+/// Leaves time for a write between its two reads.
+const READ_BOTH: &str = "local first = redis.call('GET', KEYS[1]) for _ = 1, 50000 do end \
+    return {first, redis.call('GET', KEYS[2])}";
 
 #[derive(Default)]
 struct Known {
@@ -39,7 +43,9 @@ impl Known {
         let reply = match random.u8(..40) {
             0 if may_write => ask("MULTI;INCR a@;INCR b@;EXEC")?,
             0..16 => ask(["GET a@", "GET b@"][random.usize(..2)])?,
-            16..24 => ask("MGET b@ a@")?,
+            16..21 => ask("MGET b@ a@")?,
+            21 => ask("LCS a@ b@")?,
+            22..24 => ask(&format!("EVAL_RO \"{READ_BOTH}\" 2 a@ b@"))?,
             24..28 => ask("MULTI;GET a@;GET b@;EXEC")?,
             28..32 => ask("EVAL_RO \"return redis.call('GET', KEYS[1])\" 1 b@")?,
             choice => {
@@ -54,6 +60,7 @@ impl Known {
         };
         let count = |value: &Value| match value {
             Value::Null => Some(0),
+            Value::Bulk(text) if text.is_empty() => Some(0),
             Value::Int(count) => Some(*count as u64),
             Value::Bulk(_) => Some(value.text().parse().unwrap()),
             _ => None,
@@ -207,6 +214,34 @@ fn history(site: &Site, standbys: usize, faults: &[&str]) {
     }
     clients.advance(site);
     clients.check();
+}
+
+#[test]
+fn a_script_that_reads_at_several_standbys_sees_one_moment() {
+    let site = Site::new();
+    let servers = site.three("--replicas 2 --colocate-auto no --workers 2 --workers-min 2");
+    let (mut conn, mut writer, stop) = (servers[0].conn(), servers[1].conn(), Stop::default());
+    let is_over = stop.flag();
+    let writing = std::thread::spawn(move || {
+        while !is_over.load(SeqCst) {
+            exec(&mut writer, "INCR a;INCR b;INCR c");
+            sleep(Duration::from_millis(fastrand::u64(..10)));
+        }
+    });
+    let slow = READ_BOTH.replace("50000", "400000");
+    // The three keys are on three nodes.
+    for keys in ["a b", "b c", "c a"] {
+        let before = places(&mut conn)[2];
+        wait_for("scripts at standbys", || {
+            for _ in 0..50 {
+                let counts = conn.cmd(&format!("EVAL_RO \"{slow}\" 2 {keys}"));
+                assert_eq!(counts.items()[0], counts.items()[1], "{keys}");
+            }
+            places(&mut conn)[2] > before + 20
+        });
+    }
+    drop(stop);
+    writing.join().unwrap();
 }
 
 const FAULTS: [&str; 6] =

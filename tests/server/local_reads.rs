@@ -66,7 +66,9 @@ fn most_reads_stay_on_their_machine() {
     let all = ["GET", "script", "MGET", "MULTI", "pipeline", "script of ten keys"];
     for (standbys, ways, percent) in [(1, &all[..2], 60), (2, &all[..], 90)] {
         let site = Site::new();
-        let mut conns = site.three(&format!("--replicas {standbys}")).map(|it| (it.conn(), it));
+        // A colocation rule would put all keys on one node.
+        let flags = format!("--replicas {standbys} --colocate-auto no");
+        let mut conns = site.three(&flags).map(|it| (it.conn(), it));
         store(&mut conns[0].0, KEYS);
         for (at, way) in (0..3).flat_map(|at| ways.iter().map(move |way| (at, way))) {
             let mut writer = conns[(at + 1) % 3].1.conn();
@@ -94,16 +96,23 @@ fn most_reads_stay_on_their_machine() {
 #[test]
 fn standbys_answer_as_a_lone_server_does() {
     let (site, lone) = (Site::new(), Server::lone(&[]));
-    let servers = site.three("--replicas 2");
+    let servers = site.three("--replicas 2 --colocate-auto no");
     let writes = "SET s@ text EX 100000;HSET h@ f 1 g 2;RPUSH l@ a b c;SADD set@ 1 2;ZADD z@ 1 a 2 b;XADD x@ 1-1 f v;\
-        GEOADD g@ 13 38 here;BF.ADD b@ a;JSON.SET j@ $ [1,2];SETBIT bits@ 7 1";
+        GEOADD g@ 13 38 here;BF.ADD b@ a;JSON.SET j@ $ [1,2];SETBIT bits@ 7 1;\
+        PFADD p@ a @;SET t@ next;SADD other@ 2 @;ZADD y@ 5 b 6 c;XADD w@ 2-@ f w";
     let reads = "GET s@;GET none@;GET h@;STRLEN s@;GETRANGE s@ 1 2;EXISTS s@;TYPE l@;TTL h@;HGET h@ f;HMGET h@ f x;\
         HLEN h@;HGETALL h@;LRANGE l@ 0 -1;LPOS l@ b;SISMEMBER set@ 2;SCARD set@;ZRANGE z@ 0 -1 WITHSCORES;ZSCORE z@ b;\
-        XRANGE x@ - +;XLEN x@;GEOPOS g@ here;BF.EXISTS b@ a;JSON.GET j@ $[1];BITCOUNT bits@";
+        XRANGE x@ - +;XLEN x@;GEOPOS g@ here;BF.EXISTS b@ a;JSON.GET j@ $[1];BITCOUNT bits@;\
+        XREAD COUNT 5 STREAMS x@ 0;XREAD STREAMS x@ $;SORT_RO l@ ALPHA DESC LIMIT 0 2;SORT_RO l@;\
+        SINTER set@ other@;SINTERCARD 2 set@ none@;SDIFF set@ s@;ZUNION 2 z@ y@ WITHSCORES;ZINTER 3 z@ y@ z@;\
+        LCS s@ t@;XREAD STREAMS x@ w@ none@ 0 0 0;MGET s@ t@ h@";
+    let library = "#!lua name=lib\nredis.register_function{function_name = 'run', flags = {'no-writes'}, \
+        callback = function(keys, words) redis.call('EXISTS', keys[1]) return redis.pcall(unpack(words)) end}";
+    let script = "redis.call('EXISTS', KEYS[1]) return redis.pcall(unpack(ARGV))";
 
     let lines = |text: &str| {
         Vec::from_iter(
-            (0..12).flat_map(|at| text.split(';').map(move |it| it.replace('@', &at.to_string()))),
+            (0..6).flat_map(|at| text.split(';').map(move |it| it.replace('@', &at.to_string()))),
         )
     };
     for protocol in [Server::conn, Server::conn3] {
@@ -113,10 +122,24 @@ fn standbys_answer_as_a_lone_server_does() {
             assert_eq!(conn.cmd("SELECT 3"), ok());
             lines(writes).iter().for_each(|line| drop(run(conn, line)));
         }
-        for line in lines(reads) {
-            wait_for(&format!("{line} stays on the machine"), || {
-                let compare =
-                    |conn: &mut Conn| assert_eq!(conn.cmd(&line), expected.cmd(&line), "{line}");
+        for conn in [&mut conn, &mut expected] {
+            conn.args(&[b"FUNCTION", b"LOAD", b"REPLACE", library.as_bytes()]);
+        }
+        let ways = |line: &String| {
+            [
+                line.clone(),
+                format!("MULTI;{line};EXEC"),
+                format!("EVAL_RO \"{script}\" 2 a b {line}"),
+                format!("FCALL_RO run 2 b c {line}"),
+            ]
+        };
+        let counts = lines("PFCOUNT p@ p0 {a}none {b}none");
+        for requests in lines(reads).iter().flat_map(ways).chain(counts) {
+            wait_for(&format!("{requests} stays on the machine"), || {
+                let compare = |conn: &mut Conn| {
+                    let replies = [conn, &mut expected].map(|it| pipeline(it, &requests));
+                    assert_eq!(replies[0], replies[1], "{requests}");
+                };
                 places_of(&mut conn, compare)[..2] == [1, 1]
             });
         }
@@ -299,7 +322,11 @@ fn some_reads_stay_at_the_primary() {
         ("PING", "SET soon@ v PX 900", "GET soon@", "PING"),
         ("PING", "HSETEX soon:h@ PX 900 FIELDS 1 f v", "HGET soon:h@ f", "PING"),
         ("PING", "HSET h@ f v", "HVALS h@", "PING"),
+        ("PING", "RPUSH l@ 1", "SORT_RO l@ BY nosort", "PING"),
+        ("PING", "XADD x@ * f v", "XREAD BLOCK 1 STREAMS x@ 0", "PING"),
         ("WATCH other", "SET k@ v", "GET k@", "UNWATCH"),
+        ("WATCH other", "SET k@ v", "LCS k@ a", "UNWATCH"),
+        ("CLIENT TRACKING ON", "SET other@ v", "SINTER set:@ set", "PING"),
         ("CLIENT TRACKING ON", "SET k@ v", "GET k@", "PING"),
     ] {
         wait_for_leases(&mut servers[0].conn(), 2);

@@ -112,6 +112,32 @@ fn after_a_failover_the_other_standby_continues_with_its_copy() {
 
 /// Either standby may take over, so each of them is once the one that lacks the last round.
 #[test]
+fn a_full_cache_keeps_its_keys_through_a_failover() {
+    let site = Site::new();
+    let mut servers = site.three(&format!("{TWO} --maxmemory 6mb --compression no"));
+    let (mut conn, value) = (servers[0].conn(), "v".repeat(1000));
+    for round in 0..80 {
+        pipeline(
+            &mut conn,
+            &String::from_iter((0..300).map(|at| format!("SET {round}:{at} {value};"))),
+        );
+    }
+    assert!(info(&mut conn, "evicted_keys") > 1000);
+    let names =
+        |conn: &mut Conn| BTreeSet::from_iter(conn.cmd("KEYS *").items().iter().map(Value::text));
+    let before = names(&mut conn);
+    servers[2].kill();
+    wait_for("writes", || (0..30).all(|key| conn.cmd(&format!("DEL none:{key}")) == Value::Int(0)));
+    for server in &servers[..2] {
+        let mut conn = server.conn();
+        let after = names(&mut conn);
+        assert!(after == before, "{} of {} keys", after.len(), before.len());
+        let reads = String::from_iter(before.iter().map(|key| format!("STRLEN {key};")));
+        assert!(pipeline(&mut conn, &reads).iter().all(|it| it.int() == 1000));
+    }
+}
+
+#[test]
 #[ignore = "needs network namespaces: tests/run"]
 fn standbys_that_differ_at_a_takeover_become_equal() {
     for behind in [2, 3] {

@@ -69,7 +69,7 @@ impl Attempt {
             cx.keyspace.db = cx.session.db();
             let mut keys = row.keys.positions(args).map(|at| args.at(at));
             let is_answered = row.has(flag::ANY_NODE)
-                || row.suits_standbys() && keys.all(|key| readable.admits(cx.keyspace, key));
+                || row.suits_standbys(args) && keys.all(|key| readable.admits(cx.keyspace, key));
             return is_answered.then_some(true).ok_or(Obstacle::OtherNodes);
         }
         if reaches_further(cx.server, fence, row, args) || self.tentative.bytes() > HELD_BYTES_MAX {

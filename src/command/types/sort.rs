@@ -151,6 +151,11 @@ impl<'a> Options<'a> {
     }
 }
 
+/// Returns whether a request is valid, and has neither BY nor GET.
+pub(crate) fn has_no_patterns(args: Args<'_>) -> bool {
+    Options::parse(args).is_ok_and(|options| options.by.is_none() && options.get.is_empty())
+}
+
 /// Returns an error if a pattern may match keys in other slots than that of the sorted key.
 pub(crate) fn check_slots(args: Args<'_>) -> Result<(), Error> {
     const BY: Error = Error::new(

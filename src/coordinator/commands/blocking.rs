@@ -247,7 +247,7 @@ impl Waiting {
 
     fn origin(&self) -> (Arc<Client>, Mode) {
         let (db, proto, is_quiet) = (self.blocked.db, self.caller.proto(), self.caller.is_quiet);
-        (self.client.clone(), Mode { db, proto, is_quiet })
+        (self.client.clone(), Mode { db, proto, is_quiet, needs_primaries: true })
     }
 
     /// Counts the client as blocked. Only after its first attempt: whoever sees that it is blocked expects it to get what

@@ -2,9 +2,9 @@
 //! and under `atomicity strict` requests to other nodes. A pipeline for several nodes goes into a batch instead, from its
 //! first request on.
 
-use crate::command::{Found, Route, flag};
+use crate::command::{Found, Route, flag, may_block};
 use crate::coordinator::Coordinator;
-use crate::coordinator::router::scheduler::member::{may_block, may_share, named_slots};
+use crate::coordinator::router::scheduler::member::{may_share, named_slots};
 use crate::resp::Args;
 use crate::server::{BATCH_MAX, Call, Wait};
 use crate::state::{Atomicity, InFlight};

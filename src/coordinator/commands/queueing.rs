@@ -1,14 +1,14 @@
 //! Decides which requests go into the worker's queue of transactions (`coordinator/router/scheduler.rs`), and adds them.
 
 use crate::command::confinement::is_confined;
-use crate::command::{Action, Found, Route, flag, queued, script_named};
+use crate::command::{Action, Found, Route, flag, may_block, queued, script_named};
 use crate::coordinator::Coordinator;
 use crate::coordinator::plan::gather::Caller;
 use crate::coordinator::plan::needs_others;
 use crate::coordinator::router::Router;
 use crate::coordinator::router::scheduler::BYTES_MAX;
 use crate::coordinator::router::scheduler::member::{
-    Member, Mode, Recipient, Role, Way, Work, may_block, may_share, named_slots,
+    Member, Mode, Recipient, Role, Way, Work, may_share, named_slots,
 };
 use crate::coordinator::router::scope::Scope;
 use crate::coordinator::router::standbys::Near;
@@ -27,7 +27,8 @@ impl Coordinator {
     /// Returns the client of a request, and how the request is executed.
     pub(super) fn origin(call: &Call<'_>) -> (Arc<Client>, Mode) {
         let session = &*call.session;
-        let mode = Mode { db: session.db(), proto: session.proto(), is_quiet: session.is_quiet };
+        let (db, proto, is_quiet) = (session.db(), session.proto(), session.is_quiet);
+        let mode = Mode { db, proto, is_quiet, needs_primaries: Self::needs_primaries(call) };
         (session.client.clone(), mode)
     }
 
@@ -68,7 +69,7 @@ impl Coordinator {
                 _ => is_on_one_node(),
             };
             match is_independent {
-                true if row.is_plain_read() && !row.has_effects() => Way::Checked,
+                true if row.reads_plainly(args) && !row.has_effects() => Way::Checked,
                 true => Way::Numbered,
                 false => Way::Locked,
             }
@@ -104,7 +105,7 @@ impl Coordinator {
         call: &Call<'_>,
         requests: impl Iterator<Item = (Found, Args<'a>)> + Clone,
     ) -> Option<Near> {
-        let is_free = requests.clone().all(|(found, _)| found.row.suits_standbys())
+        let is_free = requests.clone().all(|(found, args)| found.row.suits_standbys(args))
             && call.replies.borrow().waiting() == 0
             && !Self::needs_primaries(call);
         let slot = is_free.then(|| named_slots(requests).next())??;
@@ -256,7 +257,6 @@ impl Coordinator {
         let recipient = Recipient::Client(Caller::reserve(call, command, work.bytes(), true));
         let mut member = Member::new(Self::origin(call), work, (role, way), recipient);
         (member.own, member.user) = (own, has_script.then(|| call.session.user.clone()));
-        member.needs_primaries = Self::needs_primaries(call);
         self.router.shared().scheduler.push(member, call.server);
         if has_script { Self::after_script(call) } else { Outcome::Pending }
     }

@@ -7,6 +7,7 @@ use crate::config::Setting;
 use crate::coordinator::link::participants::ParticipantLink;
 use crate::feature::Feature;
 use crate::resp::Error;
+use crate::store::Stored;
 use bytes::Bytes;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
@@ -19,13 +20,13 @@ const AVOIDED_MS: u64 = 1000;
 
 /// Executes a share of checked reads at a local node.
 pub(crate) trait ReadsHere {
-    /// Takes the index of the node, and the packed reads with the most bytes of their replies. Returns `None` if the reads
-    /// must take a link.
+    /// Takes the index of the node and whether it is a standby, and the packed reads with the most bytes of their replies.
+    /// `values` gets clones of the values instead of replies. Returns `None` if the reads must take a link.
     fn read(
         &self,
-        index: usize,
-        is_standby: bool,
+        node: (usize, bool),
         request: (&[u8], usize),
+        values: Option<&mut Vec<Option<Stored>>>,
     ) -> Option<Result<Bytes, Error>>;
 }
 
@@ -78,11 +79,11 @@ impl Router {
     /// See [`ReadsHere::read`].
     pub(crate) fn read_here(
         &self,
-        index: usize,
-        is_standby: bool,
+        node: (usize, bool),
         request: (&[u8], usize),
+        values: Option<&mut Vec<Option<Stored>>>,
     ) -> Option<Result<Bytes, Error>> {
-        self.standbys.here.get()?.read(index, is_standby, request)
+        self.standbys.here.get()?.read(node, request, values)
     }
 
     pub(super) fn choose_standbys(&self) {
@@ -142,6 +143,15 @@ impl Router {
         }
         let near = self.standbys.chosen.borrow().get(node)?.clone();
         near.filter(|it| !matches!(it, Near::InZone(it) if now < it.avoided_until_ms.get()))
+    }
+
+    /// Returns the index of the local node that has the keys of a primary, and whether that node is a standby.
+    pub(crate) fn local_reader(&self, node: usize) -> Option<(usize, bool)> {
+        let own = self.routes().local(node);
+        own.map(|index| (index, false)).or_else(|| match self.near_standby(node)? {
+            Near::Local(index) => Some((index, true)),
+            Near::InZone(_) => None,
+        })
     }
 
     /// Returns the index of the local node that is a standby for a slot.

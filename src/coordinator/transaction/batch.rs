@@ -3,7 +3,7 @@
 //! The requests are the *members* of the batch, and may come from several clients (`coordinator/router/scheduler.rs`).
 //! The nodes see one transaction with the commands of all members in order, so the rules of `cluster/commit.rs` hold
 //! unchanged. The batches of reads (`batch/reading.rs`) and those with numbers (`batch/numbered.rs`) take no exclusive
-//! locks. No member may feel the others:
+//! locks, nor do reads whose keys are all in this process (`batch/here.rs`). No member may feel the others:
 //!
 //! | event | what follows |
 //! | --- | --- |
@@ -14,6 +14,7 @@
 //! | a member runs for `busy-reply-threshold` | The batch ends before it, or behind it if it is the first. Its script starts again. |
 //! | a node does not confirm the commit | Only the members that used this node are in doubt. |
 
+mod here;
 mod numbered;
 mod packing;
 mod reading;
@@ -115,6 +116,12 @@ impl Run {
 
     /// Makes attempts until each member has its reply, or is back in the queue.
     async fn complete(mut self) {
+        if self.batch.way == Way::Locked {
+            self.answer_here();
+        }
+        if self.batch.members.is_empty() {
+            return self.router.scheduler.release_slots(&mut self.batch.claimed);
+        }
         let (router, first) = (self.router.clone(), &self.batch.members[0]);
         let is_numbered = self.batch.way == Way::Numbered;
         let mut txn = match is_numbered {

@@ -15,13 +15,15 @@ use crate::command::scripting::rules::KILLED;
 use crate::command::{Found, Runs};
 use crate::coordinator::backend::libraries;
 use crate::coordinator::plan::transaction::Origin;
+use crate::coordinator::router::Router;
 use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When, slots_of};
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error};
 use crate::script::Invocation;
-use crate::server::Client;
+use crate::server::{Client, Server};
 use bytes::Bytes;
 use calls::Calls;
+use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Instant;
 use thread::{Event, Run};
@@ -45,7 +47,8 @@ pub(super) async fn run(
         Box::pin(update_libraries(attempt, request, mode)).await?;
     }
     let admitted = catalog.find(&server, request).and_then(|(program, keys)| {
-        Ok((Calls::new(attempt, client, (found, program.flags()), mode)?, program, keys))
+        let place = (&*attempt.router, attempt.is_full());
+        Ok((Calls::new(place, client, (found, program.flags()), mode)?, program, keys))
     });
     let (mut calls, program, keys) = match admitted {
         Ok(admitted) => admitted,
@@ -56,7 +59,13 @@ pub(super) async fn run(
     let script = program.script().cloned();
     let was_short = script.as_ref().is_some_and(|it| router.returned.is_short(&it.digest));
     let result = match was_short && !attempt.needs_threads() {
-        true => inline::run(attempt, &mut calls, &program, &call)?,
+        true => {
+            let mut execute = |calls: &mut Calls<'_>, args: Args<'_>, proto| {
+                let answer = calls.execute(attempt, args, (proto, When::Now)).now_or_never();
+                answer.unwrap_or(Err(Halt::NeedsThread))
+            };
+            inline::run(&mut execute, &mut calls, &program, &call)?
+        }
         false => Box::pin(run_on_thread(attempt, &mut calls, program, &call)).await?,
     };
     if let Some(script) = script {
@@ -67,6 +76,34 @@ pub(super) async fn run(
         attempt.need_room_for_script();
     }
     Ok(Origin::Known(result.unwrap_or_else(|error| encode_error(&error))))
+}
+
+/// Runs a read-only script without a transaction: `read` answers its calls. Returns the script's reply, or `None` if the
+/// script needs a transaction after all.
+pub(super) fn run_reading(
+    (router, client): (&Router, &Arc<Client>),
+    request @ (found, args): (Found, Args<'_>),
+    mode: Mode<'_>,
+    mut read: impl FnMut((Found, Args<'_>), Mode<'_>) -> Option<Bytes>,
+) -> Option<Bytes> {
+    let server = router.server();
+    // A library may just have been loaded through another coordinator.
+    let digest = |server: &Server| server.scripts.libraries.compare(0).0;
+    if found.row.run.runs == Some(Runs::Function)
+        && !server.own_primaries().first().is_some_and(|node| digest(node) == digest(server))
+    {
+        return None;
+    }
+    let (program, keys) = Catalog::default().find(server, request).ok()?;
+    let calls = Calls::new((router, false), client, (found, program.flags()), mode);
+    let mut calls = calls.ok().filter(|it| it.read_only)?;
+    let mut execute = |calls: &mut Calls<'_>, args: Args<'_>, proto| {
+        calls.read((args, proto), &mut read).ok_or(Halt::Again)
+    };
+    let call = Invocation { args, keys, proto: mode.proto };
+    let result = inline::run(&mut execute, &mut calls, &program, &call).ok()?;
+    calls.show();
+    Some(result.unwrap_or_else(|error| encode_error(&error)))
 }
 
 /// Returns the script's reply or error.

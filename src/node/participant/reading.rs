@@ -13,9 +13,9 @@ use crate::slot::Rules;
 use crate::state::NodeHandle;
 use crate::state::durability::replication::{Keeper, Outflow, Readable};
 use crate::state::transactions::ledger::ABORTED;
-use crate::state::transactions::packed::{REFUSED, UNREAD, Unpacked};
+use crate::state::transactions::packed::{Head, REFUSED, UNREAD, Unpacked};
 use crate::stats::WorkerStats;
-use crate::store::{Access, Counting, Keyspace, slot_in};
+use crate::store::{Access, Counting, Keyspace, Outline, Stored, slot_in};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Instant;
@@ -69,11 +69,12 @@ impl Node {
     }
 
     /// Executes [`Verb::Read`](crate::state::transactions::ledger::verb::Verb::Read), at a `time` of this node's clock.
+    /// With `values`, a command is not executed. Instead, a clone of the value of its first key is added there.
     pub(in crate::node) fn read(
         &self,
         (session, stats, time): (&mut Session, &WorkerStats, u64),
         (packed, bytes_max): (&[u8], usize),
-        is_for_standby: bool,
+        (is_for_standby, mut values): (bool, Option<&mut Vec<Option<Stored>>>),
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
         let (node, server, rules) = (&self.node, &*self.node.server, Rules::generation());
@@ -130,7 +131,15 @@ impl Node {
                 cx.keyspace.now =
                     if is_changing { self.store.budget.horizon.limit(time) } else { time };
             }
-            executor.execute(&mut cx, (&commands, command), reply);
+            match values.as_deref_mut() {
+                Some(values) => {
+                    let key = command.names().next().ok_or(Error::SYNTAX)?;
+                    let found = count_read(cx.keyspace, command.head, key, executor.counting);
+                    values.push(found.map(Stored::of));
+                    reply.int(0);
+                }
+                None => _ = executor.execute(&mut cx, (&commands, command), reply),
+            }
             let age_us = match is_changing {
                 true => 0,
                 false => self.age_us((&part, cx.keyspace), (&commands, command), now),
@@ -156,18 +165,30 @@ fn admits(
 ) -> bool {
     keyspace.clear_key();
     keyspace.db = command.head.db;
-    let is_admitted =
-        readable.filter(|_| command.found.row.suits_standbys()).is_some_and(|readable| {
+    let is_admitted = readable
+        .filter(|_| command.found.row.suits_standbys(command.args))
+        .is_some_and(|readable| {
             keyspace.now = readable.now(time);
             command.names().all(|key| readable.admits(keyspace, key))
         });
-    if !is_admitted && !command.head.is_repeated {
+    if !is_admitted {
         // No key has expired at the time 1, so none is removed.
-        (keyspace.now, keyspace.counting) = (1, Counting::AtPrimary);
-        keyspace.is_quiet = command.head.is_quiet;
+        keyspace.now = 1;
         for key in command.names() {
-            keyspace.outline(key, Access::Read);
+            count_read(keyspace, command.head, key, Counting::AtPrimary);
         }
     }
     is_admitted
+}
+
+/// Counts a read of a key. Returns the key's value as it is stored.
+fn count_read<'k>(
+    keyspace: &'k mut Keyspace<'_>,
+    head: &Head,
+    key: &[u8],
+    counting: Counting,
+) -> Option<Outline<'k>> {
+    (keyspace.db, keyspace.is_quiet) = (head.db, head.is_quiet);
+    keyspace.counting = if head.is_repeated { Counting::Nowhere } else { counting };
+    keyspace.outline(key, Access::Read)
 }

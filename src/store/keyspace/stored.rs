@@ -40,7 +40,8 @@ impl Owned {
 }
 
 impl Stored {
-    pub(super) fn of(outline: Outline<'_>) -> Self {
+    /// Returns a clone of a value.
+    pub(crate) fn of(outline: Outline<'_>) -> Self {
         let value = match outline.value {
             LazyValue::Plain(value) => Owned::of(value, outline.form),
             LazyValue::Compressed(compressed) => Owned::Compressed(compressed.to_owned()),

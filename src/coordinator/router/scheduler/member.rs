@@ -56,6 +56,8 @@ pub(crate) struct Mode {
     pub(crate) proto: Proto,
     /// CLIENT NO-TOUCH is on.
     pub(crate) is_quiet: bool,
+    /// No standby gets the member's reads: one has refused them, or the client watches or tracks keys.
+    pub(crate) needs_primaries: bool,
 }
 
 /// What must still hold when a member commits.
@@ -102,8 +104,6 @@ pub(crate) struct Member {
     pub(crate) wants_locks: bool,
     /// The nodes have executed and counted its reads, but their replies were discarded.
     pub(crate) was_read: bool,
-    /// No standby gets its reads: one has refused them, or its client watches keys.
-    pub(crate) needs_primaries: bool,
     /// The router with its client's own links, if nodes attribute it to those (CLIENT TRACKING).
     pub(crate) own: Option<Rc<Router>>,
     /// The user whose rules a node applies to its scripts.
@@ -140,11 +140,6 @@ pub(crate) fn may_share(found: Found) -> bool {
         && found.runner == Runner::Handler
         && row.flags & (flag::ADMIN | flag::NO_MULTI | flag::FILLS) == 0
         && row.run.runs.map_or(has_names, |runs| runs != Runs::Function)
-}
-
-/// Returns whether a request outside of MULTI may block its client, and so cannot share a batch.
-pub(crate) fn may_block(found: Found, args: Args<'_>) -> bool {
-    found.row.run.wait.is_some_and(|wait| !matches!(wait(args), Ok(None)))
 }
 
 impl Work {
@@ -184,7 +179,6 @@ impl Member {
             way,
             wants_locks: role == Role::Transaction && way == Way::Locked,
             was_read: false,
-            needs_primaries: false,
             own: None,
             user: None,
             mode,

@@ -86,6 +86,7 @@ impl Packed {
         args: Args<'_>,
     ) -> Result<Origin, Halt> {
         let is_alone = matches!(of.1.work, Work::Request(..));
+        let suits = found.row.suits_standbys(args);
         let node = match found.row.route {
             _ if found.is_single_key => {
                 Some(router.node_of(&router.routes(), slot_of(args.at(1)))?)
@@ -99,7 +100,8 @@ impl Packed {
                 found.row.run.runs.map(|runs| self.script(router, (node, of.1), runs, args));
             let script = script.transpose()?.flatten();
             let args = script.as_ref().map_or(args, ArgsBuf::args);
-            let source = self.put(router, of, (node, found, is_alone), |out| args.encode_into(out));
+            let source =
+                self.put(router, of, (node, found, is_alone), suits, |out| args.encode_into(out));
             return Ok(Origin::Node(source));
         }
         let (parts, join) = match router.plan(Class::Fast, found, of.1.mode.db, args) {
@@ -112,7 +114,7 @@ impl Packed {
         let is_alone = is_alone && parts.len() == 1;
         let sources = parts.into_iter().map(|mut part| {
             let encode = |out: &mut BytesMut| out.extend_from_slice(part.request.as_bytes());
-            let source = self.put(router, of, (part.node, found, is_alone), encode);
+            let source = self.put(router, of, (part.node, found, is_alone), suits, encode);
             Source { keys: part.keys, ..source }
         });
         Ok(Origin::Nodes { sources: sources.collect(), join, own: false })
@@ -145,10 +147,11 @@ impl Packed {
         router: &Router,
         (position, member): (u16, &Member),
         (node, found, is_alone): (usize, Found, bool),
+        suits_standbys: bool,
         encode: impl FnOnce(&mut BytesMut),
     ) -> Source {
         let standby = self.standbys.get(node).and_then(Option::as_ref);
-        let standby = standby.filter(|_| !member.needs_primaries && found.row.suits_standbys());
+        let standby = standby.filter(|_| suits_standbys && !member.mode.needs_primaries);
         let is_local =
             router.routes().local(node).is_some() || matches!(standby, Some(Near::Local(_)));
         let part = if standby.is_some() { self.table.nodes().len() + node } else { node };

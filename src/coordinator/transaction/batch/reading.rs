@@ -27,6 +27,11 @@ use std::sync::atomic::Ordering::Relaxed;
 /// A node's clock may be faster than this one by a seventh, as `cluster/rules.rs` assumes for leases.
 const DRIFT_PART: u64 = 7;
 
+/// Returns whether a read has found its keys as they were so many microseconds before its end. `age` is the node's word.
+pub(super) fn was_current(age: u32, elapsed_us: u64) -> bool {
+    u64::from(age) > elapsed_us + elapsed_us / DRIFT_PART
+}
+
 /// Who has executed a branch.
 #[derive(Clone, Copy)]
 struct Reader {
@@ -68,7 +73,7 @@ impl Run {
             (Err(_), asked) if asked.is_empty() => self.take_locks(),
             (Err(_), asked) => {
                 asked.iter().for_each(|(_, standby)| standby.avoid());
-                self.batch.members.iter_mut().for_each(|it| it.needs_primaries = true);
+                self.batch.members.iter_mut().for_each(|it| it.mode.needs_primaries = true);
                 self.router.scheduler.put_back(&mut self.batch, 0, MEMBERS_MAX);
             }
         }
@@ -93,7 +98,8 @@ impl Run {
                 None => local_primaries.get(part).copied().flatten(),
             };
             let (is_local, is_standby) = (local.is_some(), standby.is_some());
-            let read_here = || router.read_here(local?, is_standby, (packed, bytes_max as usize));
+            let read_here =
+                || router.read_here((local?, is_standby), (packed, bytes_max as usize), None);
             let reply = if *count == 0 { Some(Ok(Bytes::new())) } else { read_here() };
             let elapsed_us =
                 reply.as_ref().filter(|_| *count > 0).map_or(u64::MAX, |_| elapsed_us());
@@ -158,8 +164,7 @@ impl Run {
             let has_one_reader = only.get(&member.client.id).is_some_and(Option::is_some);
             let is_current = |source: &Source| {
                 let Reader { elapsed_us, is_standby, .. } = readers[source.part];
-                has_one_reader && is_standby
-                    || u64::from(age_of(source)) > elapsed_us + elapsed_us / DRIFT_PART
+                has_one_reader && is_standby || was_current(age_of(source), elapsed_us)
             };
             let is_read = sources().all(|it| age_of(it) != UNREAD);
             let is_refused = sources().any(|it| age_of(it) == REFUSED);
@@ -177,7 +182,7 @@ impl Run {
             }
             stopped.extend((!is_behind).then_some(member.client.id));
             member.was_read |= is_read;
-            member.needs_primaries |= is_refused;
+            member.mode.needs_primaries |= is_refused;
             if !is_current {
                 (member.way, repeated) = (Way::Numbered, repeated + 1);
             }

@@ -6,6 +6,7 @@ use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Planned;
 use crate::coordinator::plan::merge::merged;
 use crate::coordinator::plan::transaction::Origin;
+use crate::coordinator::router::Router;
 use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When};
 use crate::coordinator::transaction::command;
 use crate::resp::raw::encode_error;
@@ -23,12 +24,13 @@ const UNSHOWN_MAX: usize = 1 << 20;
 
 /// The state of a script between its calls.
 pub(super) struct Calls<'a> {
-    server: Arc<Server>,
+    pub(super) server: Arc<Server>,
+    worker: usize,
     /// Stands in for the client's own.
     session: Session,
     mode: Mode<'a>,
     flags: Flags,
-    read_only: bool,
+    pub(super) read_only: bool,
     pub(super) has_written: bool,
     /// Full memory would have stopped it, at its start or at its first write.
     pub(super) needs_room: bool,
@@ -40,22 +42,23 @@ pub(super) struct Calls<'a> {
 impl<'a> Calls<'a> {
     /// Fails if the command may not run a script with these flags now.
     pub(super) fn new(
-        attempt: &Attempt,
+        (router, is_full): (&Router, bool),
         client: &Arc<Client>,
         (found, flags): (Found, Flags),
         mode: Mode<'a>,
     ) -> Result<Self, Error> {
         let (read_only, needs_room) =
             (rules::check_start(found.row, flags)?, rules::needs_room(flags));
-        if needs_room && attempt.is_full() {
+        if needs_room && is_full {
             return Err(Error::OOM);
         }
-        let server = attempt.router.server().clone();
+        let server = router.server().clone();
         let mut session = Session::new(client.clone(), &server);
         session.refresh_user(&server);
         (session.execution.in_exec, session.execution.in_script) = (true, true);
         Ok(Calls {
             server,
+            worker: router.worker,
             session,
             mode: Mode { in_script: true, ..mode },
             flags,
@@ -104,25 +107,45 @@ impl<'a> Calls<'a> {
                 _ => self.execute_here(found, args),
             },
         };
+        self.record((found, args), start, &reply);
+        if self.unshown_bytes > UNSHOWN_MAX {
+            attempt.catch_up().await?;
+            self.show();
+        }
+        Ok(reply)
+    }
+
+    /// Returns the reply to a call of a script that only reads, which `read` gets from the nodes. Returns `None` if the
+    /// script has to start again in a transaction.
+    pub(super) fn read(
+        &mut self,
+        (args, proto): (Args<'_>, Proto),
+        read: impl FnOnce((Found, Args<'_>), Mode<'_>) -> Option<Bytes>,
+    ) -> Option<Bytes> {
+        // A second run would add a second entry to ACL LOG.
+        lookup(args).ok().filter(|found| self.session.user.check(found.id, args).is_ok())?;
+        let found = self.admit(args, false).ok()?;
+        self.mode.proto = proto;
+        let start = Timestamp::now();
+        let reply = match found.row.route {
+            Route::Local if found.row.has(flag::ANY_NODE) => self.execute_here(found, args),
+            _ => read((found, args), self.mode)?,
+        };
+        self.record((found, args), start, &reply);
+        (self.unshown_bytes <= UNSHOWN_MAX).then_some(reply)
+    }
+
+    /// Counts a call, and keeps it for monitors.
+    fn record(&mut self, (found, args): (Found, Args<'_>), start: Timestamp, reply: &[u8]) {
         if self.server.process.is_server() {
             let (ns, failed) = (Timestamp::now().ns_since(start), reply.starts_with(b"-"));
-            self.server.stats.script_calls(attempt.router.worker).executed(
-                found.id,
-                1,
-                ns,
-                failed.into(),
-            );
+            self.server.stats.script_calls(self.worker).executed(found.id, 1, ns, failed.into());
         }
         if !self.server.monitors.is_empty() {
             let call = args.to_owned();
             self.unshown_bytes += call.memory();
             self.unshown.push((self.mode.db, found, call));
-            if self.unshown_bytes > UNSHOWN_MAX {
-                attempt.catch_up().await?;
-                self.show();
-            }
         }
-        Ok(reply)
     }
 
     fn admit(&mut self, args: Args<'_>, is_full: bool) -> Result<Found, Error> {
