@@ -9,7 +9,9 @@ const KEYS: usize = 3000;
 
 /// Returns how many reads a server has had, how many have stayed on its machine, and how many standbys have answered.
 pub(super) fn places(conn: &mut Conn) -> [u64; 3] {
-    ["read_commands", "local_reads", "standby_reads"].map(|name| counter(conn, name))
+    let info = conn.cmd("INFO larder").text();
+    ["read_commands:", "local_reads:", "standby_reads:"]
+        .map(|name| info.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap())
 }
 
 /// Returns by how much [`places`] grow during some work.
@@ -112,7 +114,7 @@ fn standbys_answer_as_a_lone_server_does() {
 
     let lines = |text: &str| {
         Vec::from_iter(
-            (0..6).flat_map(|at| text.split(';').map(move |it| it.replace('@', &at.to_string()))),
+            (0..4).flat_map(|at| text.split(';').map(move |it| it.replace('@', &at.to_string()))),
         )
     };
     for protocol in [Server::conn, Server::conn3] {

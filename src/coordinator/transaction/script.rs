@@ -20,7 +20,7 @@ use crate::coordinator::transaction::attempt::{Attempt, Halt, Mode, When, slots_
 use crate::resp::raw::encode_error;
 use crate::resp::{Args, Error};
 use crate::script::Invocation;
-use crate::server::{Client, Server};
+use crate::server::Client;
 use bytes::Bytes;
 use calls::Calls;
 use futures_util::FutureExt;
@@ -87,13 +87,6 @@ pub(super) fn run_reading(
     mut read: impl FnMut((Found, Args<'_>), Mode<'_>) -> Option<Bytes>,
 ) -> Option<Bytes> {
     let server = router.server();
-    // A library may just have been loaded through another coordinator.
-    let digest = |server: &Server| server.scripts.libraries.compare(0).0;
-    if found.row.run.runs == Some(Runs::Function)
-        && !server.own_primaries().first().is_some_and(|node| digest(node) == digest(server))
-    {
-        return None;
-    }
     let (program, keys) = Catalog::default().find(server, request).ok()?;
     let calls = Calls::new((router, false), client, (found, program.flags()), mode);
     let mut calls = calls.ok().filter(|it| it.read_only)?;

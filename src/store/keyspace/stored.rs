@@ -110,8 +110,8 @@ impl Keyspace<'_> {
     /// Removes a key, and returns its value.
     pub(crate) fn take_out(&mut self, key: &[u8]) -> Option<Stored> {
         let (taken, (_, hash, ..)) = (self.take_entry(key), self.prepare(key));
-        // A scratch store has no ticks, and would keep segments from being deleted.
-        self.shard(hash).entries.compressed.segments.release();
+        // A scratch store has no ticks, and would keep dictionaries and segments for ever.
+        self.shard(hash).entries.compressed.clean_up();
         let (taken, expires_at) = taken?;
         let value = match taken {
             Taken::Str { value, form, .. } => Owned::Str(value, form),

@@ -7,7 +7,7 @@
 use super::reading::was_current;
 use super::{Answer, Run, note_slow};
 use crate::cluster::slot_of;
-use crate::command::{Across, Found, Route, flag};
+use crate::command::{Across, Found, Route, Runs, flag};
 use crate::config::Setting;
 use crate::coordinator::link::class::Class;
 use crate::coordinator::plan::Planned;
@@ -19,7 +19,9 @@ use crate::coordinator::transaction::attempt::{Mode, SCRATCH, reply_bytes_max};
 use crate::coordinator::transaction::script;
 use crate::resp::raw::{elements, text};
 use crate::resp::{Args, ArgsBuf};
+use crate::server::Server;
 use crate::slot::Rules;
+use crate::state::colocation;
 use crate::state::transactions::packed::{Head, Packer, REFUSED};
 use crate::stats::Timestamp;
 use crate::store::Stored;
@@ -36,6 +38,8 @@ struct Reads<'a> {
     began: Timestamp,
     /// A standby has answered a part of the current command.
     has_used_standby: bool,
+    /// The indexes of the local nodes that have answered.
+    nodes: Vec<usize>,
 }
 
 impl Run {
@@ -47,8 +51,8 @@ impl Run {
             let may_try = !stopped.contains(&member.client.id)
                 && Duration::from_nanos(start.ns_since(began)) < RUN_MAX
                 && self.has_all_keys(&member);
-            let (router, has_used_standby) = (&*self.router, false);
-            let reads = Reads { router, member: &member, began: start, has_used_standby };
+            let (router, has_used_standby, nodes) = (&*self.router, false, Vec::new());
+            let reads = Reads { router, member: &member, began: start, has_used_standby, nodes };
             if let Some(answer) = may_try.then(|| reads.answer()).flatten() {
                 let now = Timestamp::now();
                 note_slow(router, &member, Duration::from_nanos(now.ns_since(start)));
@@ -85,11 +89,7 @@ impl Reads<'_> {
         let (mut steps, mut bytes, mut counted) = (Vec::new(), 0, Vec::new());
         for request @ (found, _) in member.requests() {
             let reply = match found.row.run.runs {
-                Some(_) => {
-                    script::run_reading((router, &member.client), request, mode, |call, mode| {
-                        self.execute(call, mode)
-                    })?
-                }
+                Some(runs) => self.run(runs, request, mode)?,
                 None => self.execute(request, mode)?,
             };
             bytes += reply.len() as u64;
@@ -100,7 +100,8 @@ impl Reads<'_> {
             counted.extend(found.row.reads_named_keys().then_some(has_used_standby));
             steps.push(Step { found, proto: mode.proto, origin: Origin::Known(reply) });
         }
-        if rules != Rules::generation() {
+        // Under other rules of `colocate`, a key may be at another node.
+        if colocation::hold().is_some() || rules != Rules::generation() {
             return None;
         }
         let stats = router.server().stats.worker(router.worker);
@@ -110,6 +111,22 @@ impl Reads<'_> {
             Work::Request(..) => steps.pop().map(Answer::Request),
             Work::Exec(_) => Some(Answer::Exec(steps)),
         }
+    }
+
+    /// Returns the reply to a read-only script or function, which may be an error.
+    fn run(&mut self, runs: Runs, request: (Found, Args<'_>), mode: Mode<'_>) -> Option<Bytes> {
+        let (router, client) = (self.router, &self.member.client);
+        let digest = |server: &Server| server.scripts.libraries.compare(0).0;
+        let own = (runs == Runs::Function).then(|| digest(router.server()));
+        let read = |call: (Found, Args<'_>), mode: Mode<'_>| self.execute(call, mode);
+        let reply = script::run_reading((router, client), request, mode, read)?;
+        // A library may just have been loaded through another coordinator.
+        let is_current = |own| {
+            let all = router.server().local_nodes();
+            let has_same = |&index: &usize| all.get(index).is_some_and(|it| digest(it) == own);
+            !self.nodes.is_empty() && self.nodes.iter().all(has_same)
+        };
+        own.is_none_or(is_current).then_some(reply)
     }
 
     /// Returns the reply to a command, which may be an error.
@@ -160,7 +177,7 @@ impl Reads<'_> {
     /// Executes one checked read at a local node. Returns its reply if its keys have not changed since the member began.
     fn read(
         &mut self,
-        reader @ (_, is_standby): (usize, bool),
+        reader @ (index, is_standby): (usize, bool),
         Mode { db, proto, .. }: Mode<'_>,
         encode: impl FnOnce(&mut BytesMut),
         values: Option<&mut Vec<Option<Stored>>>,
@@ -178,12 +195,13 @@ impl Reads<'_> {
             client: member.client.id,
         };
         packer.add(head, encode);
-        let bytes_max = reply_bytes_max(self.router.server()) as usize;
-        let both = self.router.read_here(reader, (&packer.bytes, bytes_max), values)?.ok()?;
+        // Only the member's own replies have a limit. A script may read more than it returns.
+        let both = self.router.read_here(reader, (&packer.bytes, usize::MAX), values)?.ok()?;
         let elapsed_us = Timestamp::now().ns_since(self.began).div_ceil(1000);
         let [reply, age] = <[_; 2]>::try_from(elements(&both)?).ok()?;
         let age = u32::from_le_bytes(*text(&both[age])?.as_array()?);
         self.has_used_standby |= is_standby;
+        self.nodes.extend((!self.nodes.contains(&index)).then_some(index));
         (age < REFUSED && was_current(age, elapsed_us)).then(|| both.slice(reply))
     }
 }

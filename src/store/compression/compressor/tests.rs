@@ -86,6 +86,21 @@ fn check(store: &Store) {
 }
 
 #[test]
+fn a_store_without_ticks_keeps_no_dictionary_of_a_value_that_has_left() {
+    let scratch = Store::new(0, Policy::NoEviction);
+    // A shard has numbers for only 255 dictionaries.
+    for _ in 0..300 {
+        let source = store(MB, Policy::NoEviction);
+        assert!(set(&source, "key", &record(0, 0), NOW));
+        source.lock_all(0, NOW).compress_all();
+        let value = with_key(&source, "key", NOW, |it| it.freeze(b"key")).unwrap();
+        with_key(&scratch, "key", NOW, |it| it.put_back(b"key", value));
+        assert!(is_compressed(&scratch, "key"));
+        with_key(&scratch, "key", NOW, |it| it.take_out(b"key")).unwrap();
+    }
+}
+
+#[test]
 fn writes_compress_before_they_evict_or_are_refused() {
     for policy in
         [Policy::AllkeysLru, Policy::AllkeysS3fifo, Policy::VolatileLru, Policy::NoEviction]
