@@ -8,6 +8,7 @@
 use super::local_reads::LocalReads;
 use super::{Node, prefetch, service};
 use crate::command::scripting::libraries;
+use crate::command::scripting::program::Catalog;
 use crate::command::{
     self, Found, Route, Runs, flag, knows_script, may_block, queued, script_named,
 };
@@ -305,8 +306,14 @@ impl Local {
         let (row, router, session) = (found.row, self.coordinator.router(), &*call.session);
         let is_reading_script = || {
             let has_flag = |runs| {
-                script_named(call.server, runs, args)
-                    .is_some_and(|it| it.flags.has(Flags::NO_WRITES))
+                let flags = match runs {
+                    Runs::Function => Catalog::default()
+                        .find(call.server, (found, args))
+                        .ok()
+                        .map(|(it, _)| it.flags()),
+                    _ => script_named(call.server, runs, args).map(|it| it.flags),
+                };
+                flags.is_some_and(|it| it.has(Flags::NO_WRITES))
             };
             row.run.runs.is_some_and(|runs| row.has(flag::READONLY) || has_flag(runs))
                 && router.is_atomic(found)
@@ -509,7 +516,14 @@ impl Service for Local {
         route_key: u64,
     ) -> Outcome {
         let slot = if route_key >= HASH_MIN { slot_in(route_key) } else { route_key as u16 };
+        let is_for_standby = || {
+            held.sole.is_none()
+                && route_key >= HASH_MIN
+                && self.coordinator.router().local_standby(slot).is_some()
+        };
         let place = match is_single(found) {
+            // The routing key would be no hash unless the slot had been found at another process.
+            true if is_for_standby() => Place::Remote,
             true => self.place_of_slot(held.sole, slot),
             false => self.coordinator.router().place(found, *args),
         };

@@ -149,6 +149,27 @@ fn standbys_answer_as_a_lone_server_does() {
 }
 
 #[test]
+fn scripts_and_functions_with_the_flag_no_writes_run_at_standbys() {
+    let site = Site::new();
+    let servers = site.three("--replicas 2");
+    let mut conn = servers[0].conn();
+    let library = "#!lua name=lib\nredis.register_function{function_name = 'get', flags = {'no-writes'}, \
+        callback = function(keys) return redis.call('GET', keys[1]) end}";
+    conn.args(&[b"FUNCTION", b"LOAD", library.as_bytes()]);
+    assert_eq!(conn.cmd("MSET a a b b c c"), ok());
+    let script = "#!lua flags=no-writes\nreturn redis.call('GET', KEYS[1])";
+    for (command, code) in [("FCALL", "get"), ("EVAL", script)] {
+        // The three keys are on three nodes.
+        let read = |conn: &mut Conn| {
+            for key in ["a", "b", "c"] {
+                assert_eq!(conn.args(&[command, code, "1", key].map(str::as_bytes)).text(), key);
+            }
+        };
+        wait_for(command, || places_of(&mut conn, read)[2] == 2);
+    }
+}
+
+#[test]
 fn a_client_reads_its_own_writes_in_a_pipeline() {
     let site = Site::new();
     let servers = site.three("--replicas 2");
