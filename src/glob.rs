@@ -51,7 +51,10 @@ pub(crate) struct Progress {
 
 /// Returns whether `text` matches `pattern`, for patterns that are used only once.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    Pattern::up_to(pattern, text.len()).matches(text)
+    // Most patterns of subscribers differ from a channel in their literal beginning, and need not be parsed.
+    let is_literal = |(byte, _): &(&u8, _)| !matches!(byte, b'*' | b'?' | b'[' | b'\\');
+    pattern.iter().zip(text).take_while(is_literal).all(|(one, other)| one == other)
+        && Pattern::up_to(pattern, text.len()).matches(text)
 }
 
 impl Pattern {

@@ -76,7 +76,7 @@ pub(crate) use journal::feed::Feed;
 pub(crate) use journal::horizon::Hold;
 pub(crate) use journal::{Change, ChangedKey, Recorder};
 pub(crate) use keyspace::{Bound, Glimpse, Leaves, Patch, Stored, UndoLog, Visitor};
-pub(crate) use keyspace::{Counting, REPORT_BYTES_MAX, RandomKey, SlotCursor};
+pub(crate) use keyspace::{Counting, REPORT_BYTES_MAX, RandomKey, SlotCursor, SlotWalk};
 pub use keyspace::{Keyspace, LockSet};
 pub(crate) use large::allocated;
 pub(crate) use listing::Listing;

@@ -153,10 +153,25 @@ pub(crate) fn print_rounded(value: f64, count: i32) -> Text {
 }
 
 /// Prints a coordinate: with at most 17 digits after the decimal point, and without an exponent.
-pub(crate) fn print_plain(value: f64) -> String {
-    let mut text = format!("{value:.17}");
-    text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
-    if text == "-0" { "0".to_owned() } else { text }
+pub(crate) fn print_plain(value: f64) -> Text {
+    const ONE: u128 = 10u128.pow(17);
+    // The standard library would calculate with large numbers. Each double in this range is a multiple of 2^-62.
+    let mut text = if (0.001..256.0).contains(&value.abs()) {
+        let (whole, fraction) = (value.abs() as u64, value.abs().fract() * WHOLE_MAX);
+        let scaled = fraction as u128 * ONE;
+        // Rounds to the nearest, and a tie to the even digit. No fraction is so close to 1 that it would carry.
+        let digits = (scaled + (1 << 61) - 1 + (scaled >> 62 & 1)) >> 62;
+        let mut text = Text::from(&b"-"[..usize::from(value < 0.0)]);
+        text.extend(itoa::Buffer::new().format(whole).as_bytes());
+        text.push(b'.');
+        text.extend(&itoa::Buffer::new().format((ONE + digits) as u64).as_bytes()[1..]);
+        text
+    } else {
+        Text::from(format!("{value:.17}").as_bytes())
+    };
+    while text.pop_if(|last| *last == b'0').is_some() {}
+    text.pop_if(|last| *last == b'.');
+    if *text == *b"-0" { Text::from(&b"0"[..]) } else { text }
 }
 
 /// Prints an integer that is not above `max`. These are the most frequent scores.
@@ -389,6 +404,15 @@ mod tests {
     }
 
     proptest::proptest! {
+        #[test]
+        fn coordinates_are_rounded_exactly(value in -300.0..300.0f64, shift in 0..20, bits in 0..52) {
+            // Without its low bits, a number often lies halfway between two texts.
+            let value = f64::from_bits((value / f64::from(1 << shift)).to_bits() >> bits << bits);
+            let expected = format!("{value:.17}");
+            let expected = expected.trim_end_matches('0').trim_end_matches('.');
+            proptest::prop_assert_eq!(&print_plain(value)[..], expected.as_bytes());
+        }
+
         #[test]
         fn what_is_printed_reads_back(bits: u64) {
             let value = f64::from_bits(bits);

@@ -5,9 +5,10 @@
 //!
 //! The strings equal those of redis-server, byte for byte, so that they can be moved between servers of both kinds. A
 //! header of 16 bytes has `HYLL`, the form, three unused bytes, and the last estimate in 8 bytes, little-endian; its
-//! highest bit says that it is out of date. The registers follow: *dense* ones have 6 bits each, *sparse* ones are runs
-//! of equal ones (`hyperloglog/sparse.rs`).
+//! highest bit says that it is out of date. The registers follow: *dense* ones have 6 bits each
+//! (`hyperloglog/dense.rs`), *sparse* ones are runs of equal ones (`hyperloglog/sparse.rs`).
 
+mod dense;
 mod sparse;
 #[cfg(test)]
 mod tests;
@@ -108,8 +109,12 @@ impl<'a> SketchRef<'a> {
     ///
     /// The HyperLogLog is damaged.
     pub(crate) fn estimate(self) -> Result<u64, Damaged> {
+        if self.is_dense() {
+            let mut registers = Registers::new();
+            return registers.merge(self).map(|()| registers.estimate());
+        }
         let mut counts = [0; 64];
-        self.each(|registers, rank| counts[usize::from(rank)] += registers.len())?;
+        self.each_run(|registers, rank| counts[usize::from(rank)] += registers.len())?;
         Ok(estimate(&counts))
     }
 
@@ -120,8 +125,7 @@ impl<'a> SketchRef<'a> {
     /// The HyperLogLog is damaged.
     pub(crate) fn grows_by(self, mark: Mark) -> Result<bool, Damaged> {
         let rank = if self.is_dense() {
-            let (at, shift) = offset(mark.register);
-            (triple(&self.0[at..]) >> shift) as u8 & 0x3f
+            dense::rank(&self.0[HEADER..], mark.register)
         } else {
             sparse::find(self.0, mark.register).ok_or(Damaged)?.rank
         };
@@ -143,18 +147,8 @@ impl<'a> SketchRef<'a> {
         (!self.is_dense()).then_some(text)
     }
 
-    /// Visits all registers, as ranges of equal ones.
-    fn each(self, mut visit: impl FnMut(Range<usize>, u8)) -> Result<(), Damaged> {
-        if self.is_dense() {
-            for (at, bytes) in self.0[HEADER..].as_chunks::<3>().0.iter().enumerate() {
-                let four = triple(bytes);
-                for nth in 0..4 {
-                    let register = 4 * at + nth;
-                    visit(register..register + 1, (four >> (6 * nth)) as u8 & 0x3f);
-                }
-            }
-            return Ok(());
-        }
+    /// Visits all sparse registers, as ranges of equal ones.
+    fn each_run(self, mut visit: impl FnMut(Range<usize>, u8)) -> Result<(), Damaged> {
         let mut end = 0;
         for run in sparse::runs(self.0) {
             end = run.registers.end;
@@ -165,16 +159,6 @@ impl<'a> SketchRef<'a> {
         }
         if end == REGISTERS { Ok(()) } else { Err(Damaged) }
     }
-}
-
-/// Returns the offset of the three bytes that contain a dense register, and its shift in them.
-fn offset(register: usize) -> (usize, usize) {
-    (HEADER + register / 4 * 3, register % 4 * 6)
-}
-
-/// Three bytes, little-endian: four dense registers.
-fn triple(bytes: &[u8]) -> u32 {
-    u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0])
 }
 
 /// An owned HyperLogLog.
@@ -224,7 +208,7 @@ impl Sketch {
         }
         if self.as_ref().is_dense() || !sparse::raise(&mut self.0, mark, sparse_max) {
             self.make_dense()?;
-            set_dense(&mut self.0, mark);
+            dense::set(&mut self.0[HEADER..], mark);
         }
         self.0[HEADER - 1] |= STALE;
         Ok(true)
@@ -255,12 +239,9 @@ impl Sketch {
     }
 
     fn write_dense(&mut self, registers: &Registers) {
-        self.0.truncate(HEADER);
+        self.0.resize(DENSE_LEN, 0);
         self.0[FORM] = DENSE;
-        for four in registers.0.as_chunks::<4>().0 {
-            let four = four.iter().rev().fold(0, |all, &rank| all << 6 | u32::from(rank));
-            self.0.extend_from_slice(&four.to_le_bytes()[..3]);
-        }
+        dense::pack(&registers.0, &mut self.0[HEADER..]);
     }
 }
 
@@ -269,13 +250,6 @@ pub(crate) fn keep_estimate(sketch: &mut [u8], estimate: u64) {
     if let Some(offset) = sketch.get_mut(ESTIMATE) {
         offset.copy_from_slice(&estimate.to_le_bytes());
     }
-}
-
-/// Sets a dense register.
-fn set_dense(bytes: &mut [u8], mark: Mark) {
-    let (at, shift) = offset(mark.register);
-    let four = triple(&bytes[at..]) & !(0x3f << shift) | u32::from(mark.rank) << shift;
-    bytes[at..at + 3].copy_from_slice(&four.to_le_bytes()[..3]);
 }
 
 /// The merged registers of several HyperLogLogs, one byte each.
@@ -299,8 +273,14 @@ impl Registers {
     ///
     /// The HyperLogLog is damaged.
     pub(crate) fn merge(&mut self, sketch: SketchRef<'_>) -> Result<(), Damaged> {
-        sketch.each(|registers, rank| {
-            self.0[registers].iter_mut().for_each(|old| *old = rank.max(*old));
+        if sketch.is_dense() {
+            dense::merge(&mut self.0, &sketch.0[HEADER..]);
+            return Ok(());
+        }
+        sketch.each_run(|registers, rank| {
+            if rank > 0 {
+                self.0[registers].iter_mut().for_each(|old| *old = rank.max(*old));
+            }
         })
     }
 
@@ -311,9 +291,7 @@ impl Registers {
 
     /// Returns the estimated number of distinct elements.
     pub(crate) fn estimate(&self) -> u64 {
-        let mut counts = [0; 64];
-        self.0.iter().for_each(|&rank| counts[usize::from(rank)] += 1);
-        estimate(&counts)
+        estimate(&dense::count_ranks(&self.0))
     }
 }
 

@@ -9,7 +9,7 @@ use super::row::Context;
 use crate::cluster::{ClusterHandle, Fence};
 use crate::resp::Error;
 use crate::slot::Rules;
-use crate::store::{Keyspace, SlotCursor, Visitor};
+use crate::store::{Keyspace, SlotCursor, SlotWalk, Visitor};
 use std::sync::Arc;
 
 const NO_MEMBER: Error =
@@ -21,7 +21,7 @@ pub(super) struct SlotScan {
     /// The slots that the node served when the call began.
     fence: Arc<Fence>,
     start: SlotCursor,
-    position: SlotCursor,
+    walk: SlotWalk,
     /// The generation of the rules of `colocate` when the call began, unless its cursor is from other ones.
     rules: Option<u64>,
 }
@@ -35,28 +35,33 @@ impl SlotScan {
         let cluster = cx.server.member().filter(|_| cx.session.is_routed()).ok_or(NO_MEMBER)?;
         let (fences, store) = cluster.fences.as_ref().zip(cx.keyspace.store()).ok_or(NO_MEMBER)?;
         let (fence, slot) = (fences.current(), SlotCursor::slot_of(cursor));
-        if !fence.slots().has(slot) {
+        let Some(run) = fence.slots().runs().into_iter().find(|run| run.contains(&slot)) else {
             // Returning the same cursor would make a client loop for as long as its coordinator is cut off.
             return Err(slot_is_moving(slot));
-        }
+        };
         // The generation is read before the cursor is checked. Otherwise rules that change in between would count as checked.
         let generation = Rules::generation();
         let rules = (!SlotCursor::is_outdated(cursor)).then_some(generation);
         store.scanned.note(fence.epoch(), fence.slots());
         let start = SlotCursor::decode(cursor, store);
-        Ok(SlotScan { cluster: cluster.clone(), fence, start, position: start, rules })
+        Ok(SlotScan {
+            cluster: cluster.clone(),
+            fence,
+            start,
+            walk: SlotWalk::new(start, run.end),
+            rules,
+        })
     }
 
     /// Returns whether the next slot is one of another node, or there is none.
     pub(super) fn is_over(&self) -> bool {
-        self.rules.is_none()
-            || !self.position.slot().is_some_and(|slot| self.fence.slots().has(slot))
+        self.rules.is_none() || self.walk.is_over()
     }
 
     /// Visits the next few keys.
     pub(super) fn visit(&mut self, keyspace: &mut Keyspace<'_>, visitor: &mut impl Visitor) {
         if !self.is_over() {
-            keyspace.visit_keys_in_slot(&mut self.position, visitor);
+            keyspace.visit_keys_in_slot(&mut self.walk, visitor);
         }
     }
 
@@ -69,7 +74,7 @@ impl SlotScan {
             !self.fence.has_more_than(&current) && current.epoch() <= self.fence.epoch() + 1
         });
         let encode = |next: SlotCursor| keyspace.store().map_or(0, |store| next.encode(store));
-        let next = encode(if is_complete { self.position } else { self.start });
+        let next = encode(if is_complete { self.walk.cursor } else { self.start });
         if self.rules == Some(Rules::generation()) { next } else { encode(SlotCursor::start_of(0)) }
     }
 }

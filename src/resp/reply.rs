@@ -245,23 +245,19 @@ impl<'a> Reply<'a> {
 
     /// Writes a double in Redis's format. In RESP2, it is a bulk string.
     pub(crate) fn double(&mut self, value: f64) {
-        let text = double::print(value);
-        match self.proto {
-            Proto::Resp2 => self.bulk(&text),
-            Proto::Resp3 => self.line(b',', &text),
-        }
+        self.decimal(double::print(value));
     }
 
     /// Writes a coordinate in Redis's format. In RESP2, it is a bulk string.
     pub(crate) fn coordinate(&mut self, value: f64) {
-        self.decimal(&double::print_plain(value));
+        self.decimal(double::print_plain(value));
     }
 
     /// Writes a number that is formatted already as a double. In RESP2, it is a bulk string.
-    pub(crate) fn decimal(&mut self, text: &str) {
+    pub(crate) fn decimal(&mut self, text: impl AsRef<[u8]>) {
         match self.proto {
-            Proto::Resp2 => self.bulk(text.as_bytes()),
-            Proto::Resp3 => self.line(b',', text.as_bytes()),
+            Proto::Resp2 => self.bulk(text.as_ref()),
+            Proto::Resp3 => self.line(b',', text.as_ref()),
         }
     }
 

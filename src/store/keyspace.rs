@@ -25,7 +25,7 @@ pub(crate) use copies::{Counting, REPORT_BYTES_MAX};
 pub(crate) use exempt::{Bound, Leaves};
 pub use locks::LockSet;
 pub(crate) use patch::Patch;
-pub(crate) use scan::SlotCursor;
+pub(crate) use scan::{SlotCursor, SlotWalk};
 pub(crate) use stored::Stored;
 pub(crate) use undo::UndoLog;
 pub(crate) use walk::RandomKey;

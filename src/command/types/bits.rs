@@ -8,6 +8,7 @@ use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
 use crate::store::{Classes, Effect, Expiry, Form, Keyspace, Leaves, Str};
 use bytes::Bytes;
+use multiversion::multiversion;
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
@@ -110,6 +111,7 @@ pub(crate) fn bitcount(
 }
 
 /// Counts the bits that are set, by words: by bytes it takes several times as long.
+#[multiversion(targets = "simd")]
 fn ones(bytes: &[u8]) -> i64 {
     let (words, rest) = bytes.as_chunks();
     let of_words = words.iter().map(|&word| i64::from(u64::from_ne_bytes(word).count_ones()));

@@ -4,7 +4,8 @@
 use super::walk::visit_bucket;
 use super::{Keyspace, Visitor};
 use crate::slot::{Rules, SLOTS};
-use crate::store::index::{POSITION_IN_SLOT_BITS, position_of};
+use crate::store::index::{POSITION_IN_SLOT_BITS, position_of, slot_at};
+use crate::store::shard::Shard;
 use crate::store::sweep::{BUCKETS_PER_STEP, ScanCursor};
 use crate::store::{SHARDS, Store};
 
@@ -90,22 +91,57 @@ fn rules_mark() -> Option<u64> {
     Some(1 + changes.checked_sub(1)? % ((1 << RULES_BITS) - 1))
 }
 
+/// One call of a scan by slot.
+pub(crate) struct SlotWalk {
+    pub(crate) cursor: SlotCursor,
+    /// The first slot that the call must not visit.
+    end: u16,
+    /// For each shard, a slot before which the database had no further key there. A scan may miss keys that are added later.
+    empty_until: [u16; SHARDS],
+}
+
+impl SlotWalk {
+    pub(crate) fn new(cursor: SlotCursor, end: u16) -> Self {
+        SlotWalk { cursor, end, empty_until: [0; SHARDS] }
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.cursor.slot >= self.end
+    }
+
+    /// Advances to the next slot that may have keys.
+    fn leave_slot(&mut self) {
+        let following = (self.cursor.slot + 1..).take(SHARDS);
+        let candidates =
+            following.map(|slot| slot.max(self.empty_until[usize::from(slot) % SHARDS]));
+        self.cursor = SlotCursor::start_of(candidates.fold(self.end, u16::min));
+    }
+}
+
+/// Returns the first slot of a shard after `slot` in which a database may have a key, or [`SLOTS`].
+fn next_slot(shard: &Shard, db: u8, slot: u16) -> u16 {
+    let find = || {
+        let following = Some(slot + SHARDS as u16).filter(|&it| usize::from(it) < SLOTS)?;
+        let position = shard.next_position_of(db, position_of(following))?;
+        let mut later =
+            (slot_at(usize::from(slot) % SHARDS, position)..SLOTS as u16).step_by(SHARDS);
+        later.find(|&it| shard.index.len_of(it) != Some(0))
+    };
+    find().unwrap_or(SLOTS as u16)
+}
+
 impl Keyspace<'_> {
-    /// Visits the keys of the database in the next few buckets of the cursor's slot, even if it is hidden. Advances to
-    /// the next slot after the last bucket. The store must be one by slot ([`Store::by_slot`]).
-    pub(crate) fn visit_keys_in_slot(
-        &mut self,
-        cursor: &mut SlotCursor,
-        visitor: &mut impl Visitor,
-    ) {
-        let Some(slot) = cursor.slot() else { return };
+    /// Visits the keys of the database in the next few buckets of the walk's slot, even if it is hidden. Advances to
+    /// the next slot with keys after the last bucket. The store must be one by slot ([`Store::by_slot`]).
+    pub(crate) fn visit_keys_in_slot(&mut self, walk: &mut SlotWalk, visitor: &mut impl Visitor) {
+        let Some(slot) = walk.cursor.slot() else { return };
         let (db, now, first) = (self.db, self.now, position_of(slot));
-        let here = usize::from(slot) % SHARDS;
-        let position = self.with_shard(here, |store, shard| {
+        let (here, start) = (usize::from(slot) % SHARDS, first | walk.cursor.position);
+        let mut visit = |store: &Store, shard: &mut Shard| {
             if shard.index.len_of(slot)? == 0 {
                 return None;
             }
-            let mut scan_at = ScanCursor::at(here, first | cursor.position);
+            let mut scan_at = ScanCursor::at(here, start);
             for _ in 0..BUCKETS_PER_STEP {
                 if !scan_at.skip_to_key(shard, db) || scan_at.slot() != Some(slot) {
                     return None;
@@ -120,11 +156,17 @@ impl Keyspace<'_> {
                 }
             }
             Some(scan_at.position() - first)
-        });
-        *cursor = match position.flatten() {
-            Some(position) => SlotCursor { slot, position },
-            None => SlotCursor { slot: slot + 1, position: 0 },
         };
+        let visited = self.with_shard(here, |store, shard| {
+            visit(store, shard).ok_or_else(|| next_slot(shard, db, slot))
+        });
+        match visited.unwrap_or(Err(SLOTS as u16)) {
+            Ok(position) => walk.cursor.position = position,
+            Err(next) => {
+                walk.empty_until[here] = next;
+                walk.leave_slot();
+            }
+        }
     }
 }
 
@@ -163,8 +205,11 @@ mod tests {
         let (mut cursor, mut names, mut done) = (0, Names(Vec::new()), 0);
         loop {
             let (store, before) = (&stores[(done / steps).min(stores.len() - 1)], names.0.len());
-            let mut position = SlotCursor::decode(cursor, store);
-            store.lock_none(0, 1).visit_keys_in_slot(&mut position, &mut names);
+            let mut walk = SlotWalk::new(SlotCursor::decode(cursor, store), SLOTS as u16);
+            while !walk.is_over() && names.0.len() == before {
+                store.lock_none(0, 1).visit_keys_in_slot(&mut walk, &mut names);
+            }
+            let position = walk.cursor;
             done += usize::from(names.0.len() > before);
             cursor = position.encode(store);
             assert!(cursor < 1 << 53);
@@ -173,6 +218,23 @@ mod tests {
             }
             assert_eq!(Some(SlotCursor::slot_of(cursor)), position.slot());
         }
+    }
+
+    #[test]
+    fn a_scan_skips_empty_slots_up_to_its_end() {
+        // The slots of these keys are 3300, 7365 and 15495.
+        let store = store_with(&[b"b", b"c", b"a"].map(Vec::from).into());
+        let (mut walk, mut names) =
+            (SlotWalk::new(SlotCursor::start_of(0), 10_000), Names(Vec::new()));
+        for _ in 0..SHARDS + 4 {
+            if !walk.is_over() {
+                store.lock_none(0, 1).visit_keys_in_slot(&mut walk, &mut names);
+            }
+        }
+        assert_eq!(
+            (walk.cursor, names.0),
+            (SlotCursor::start_of(10_000), vec![b"b".to_vec(), b"c".to_vec()])
+        );
     }
 
     #[test]
