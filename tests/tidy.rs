@@ -4,7 +4,7 @@ mod names;
 mod rooms;
 mod syntax;
 
-use larder::command::COMMANDS;
+use larder::command::{COMMANDS, entries};
 use std::path::{Path, PathBuf};
 
 fn root() -> PathBuf {
@@ -96,6 +96,28 @@ fn every_command_has_a_case() {
         }
     }
     report(&complaints);
+}
+
+#[test]
+fn every_command_has_a_row_in_the_benchmark() {
+    let path = "benchmarks/suites/commands.txt";
+    let text = std::fs::read_to_string(root().join(path)).unwrap();
+    let requests = text.lines().filter(|line| !line.starts_with('#')).flat_map(|line| {
+        match line.strip_prefix("- ").and_then(|it| it.split_once(": ")) {
+            Some((untimed, _reason)) => untimed.split(", ").map(|it| (it, false)).collect(),
+            None => Vec::from_iter(line.split("; ").map(|it| (it, true))),
+        }
+    });
+    let requests = Vec::from_iter(requests);
+    let has_row = |name: &str| {
+        let begins = |long: &str, short: &str| format!("{long} ").starts_with(&format!("{short} "));
+        requests
+            .iter()
+            .any(|&(it, is_timed)| if is_timed { begins(it, name) } else { begins(name, it) })
+    };
+    let commands = entries().iter().filter(|it| it.subcommands == 0 && it.spec.name != "help");
+    let names = commands.map(|it| it.full_name.replace('|', " ").to_uppercase());
+    report(&Vec::from_iter(names.filter(|it| !has_row(it)).map(|it| format!("{path} lacks {it}"))));
 }
 
 #[test]

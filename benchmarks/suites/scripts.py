@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from harness import load
 from harness.load import KEYS, Load
 from harness.servers import exchange, request
-from suites.command_cpu import N
 
+N = "__rand_int__"
 PIPELINES = (1, 16)
 TOKEN = "0f8fad5bd9cb469fa16570867728950e"
 FILL = "for i=ARGV[1],ARGV[2] do redis.call('set',string.format('%s:%012d',ARGV[3],i),ARGV[4]) end return 1"

@@ -7,7 +7,6 @@
     reason = "`crate::task` is private to Larder, and this has only two tasks"
 )]
 
-mod floor;
 mod paced;
 mod skewed;
 mod steady;
@@ -45,11 +44,6 @@ enum Tool {
     Steady(Steady),
     /// Starts a server that replies to requests without storing anything.
     Bare {
-        /// The address to listen at.
-        addr: String,
-    },
-    /// Starts a server that replies PONG to requests without decoding them.
-    Floor {
         /// The address to listen at.
         addr: String,
     },
@@ -103,7 +97,6 @@ fn main() -> Result<()> {
         Tool::Skewed(skewed) => skewed.run(),
         Tool::Steady(steady) => steady.run(),
         Tool::Bare { addr } => bare(&addr),
-        Tool::Floor { addr } => floor::run(&addr),
     }
 }
 
