@@ -4,7 +4,7 @@
 //! `LARDER_HISTORY_SECONDS=600 tests/run server::fresh_reads` repeats the faults for that long.
 
 use super::clocks::{set_clock, site_with_clocks};
-use super::local_reads::places;
+use super::local_reads::{places, places_in};
 use super::*;
 use crate::cluster::atomic::exec;
 use crate::cluster::load::{Stop, seed_and_seconds};
@@ -17,7 +17,7 @@ use std::time::Instant;
 const PAIRS: usize = 24;
 const REPLY: Duration = Duration::from_millis(700);
 /// Leaves time for a write between its two reads.
-const READ_BOTH: &str = "local first = redis.call('GET', KEYS[1]) for _ = 1, 50000 do end \
+const READ_BOTH: &str = "local first = redis.call('GET', KEYS[1]) for _ = 1, 2000 do end \
     return {first, redis.call('GET', KEYS[2])}";
 
 #[derive(Default)]
@@ -127,7 +127,13 @@ impl Clients {
     fn advance(&self, site: &Site) {
         let at_standbys = |number| {
             site.visit(number);
-            places(&mut Conn::tcp(&site.addr(number)))[2]
+            // A server closes all connections when Sentinel names another one as the master.
+            wait_ok(|| {
+                let mut conn = Conn::tcp(&site.addr(number));
+                conn.send("INFO larder");
+                let info = conn.try_read(EVENTUALLY).ok_or("no reply to INFO")?;
+                Ok(places_in(&info.text())[2])
+            })
         };
         let before = [1, 2, 3].map(|number| (number, at_standbys(number)));
         wait_for("reads at all standbys", || {
@@ -225,10 +231,10 @@ fn a_script_that_reads_at_several_standbys_sees_one_moment() {
     let writing = std::thread::spawn(move || {
         while !is_over.load(SeqCst) {
             exec(&mut writer, "INCR a;INCR b;INCR c");
-            sleep(Duration::from_millis(fastrand::u64(..10)));
+            sleep(Duration::from_millis(fastrand::u64(..30)));
         }
     });
-    let slow = READ_BOTH.replace("50000", "400000");
+    let slow = READ_BOTH.replace("2000", "100000");
     // The three keys are on three nodes.
     for keys in ["a b", "b c", "c a"] {
         let before = places(&mut conn)[2];

@@ -2,14 +2,18 @@
 
 use super::types::{info, run};
 use super::*;
-use crate::cluster::atomic::{counter, exec, pipeline};
+use crate::cluster::atomic::{exec, pipeline};
 use std::time::Instant;
 
 const KEYS: usize = 3000;
 
 /// Returns how many reads a server has had, how many have stayed on its machine, and how many standbys have answered.
 pub(super) fn places(conn: &mut Conn) -> [u64; 3] {
-    let info = conn.cmd("INFO larder").text();
+    places_in(&conn.cmd("INFO larder").text())
+}
+
+/// Does the same for a reply to `INFO larder`.
+pub(super) fn places_in(info: &str) -> [u64; 3] {
     ["read_commands:", "local_reads:", "standby_reads:"]
         .map(|name| info.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap())
 }
