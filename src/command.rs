@@ -70,7 +70,7 @@ pub(crate) use keys::copy_options;
 pub(crate) use listing::MOMENT_LOST;
 pub use lookup::entries;
 pub(crate) use lookup::{LastCommand, all, lookup};
-pub(crate) use lookup::{find, queued, with_wrong_arity};
+pub(crate) use lookup::{find, may_block, queued, with_wrong_arity};
 pub(crate) use options::REPEATED_BYTES_MAX;
 pub(crate) use parcel::parcel_of;
 pub(crate) use pubsub::{channel_slot, channel_topic, hand_back};
@@ -79,9 +79,7 @@ pub(crate) use replay::{Missing, Replay};
 pub(crate) use replicas::{Copies, NO_LOG, ReplicaWait, is_logging, standby_logs};
 pub(crate) use room::{adds_elements, bound_of, freed_bytes, make_room, stored_bytes};
 pub use row::Command;
-pub(crate) use row::{
-    Burst, Combine, Context, PredictedSession, Runs, Start, Waits, Walk, may_block,
-};
+pub(crate) use row::{Burst, Combine, Context, PredictedSession, Runs, Start, Waits, Walk};
 pub(crate) use scratch::Scratch;
 pub(crate) use scripting::scripts::{
     check_debugging, knows_script, learn_script, may_write, script_keys, script_named, with_node,

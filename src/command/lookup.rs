@@ -17,6 +17,12 @@ pub(crate) fn queued(queue: &Queue) -> impl Iterator<Item = (Found, Args<'_>)> +
     queue.commands.iter().map(|(id, args)| (&INDEX.rows[usize::from(*id)], args.args()))
 }
 
+/// Returns whether a request outside of MULTI may block its client.
+#[inline]
+pub(crate) fn may_block(found: Found, args: Args<'_>) -> bool {
+    found.row.run.wait.is_some_and(|wait| !matches!(wait(args), Ok(None)))
+}
+
 /// Returns every command and subcommand, by id, without the functions that execute them.
 pub fn entries() -> &'static [Entry] {
     &INDEX.entries

@@ -1,8 +1,6 @@
 //! A row of the command table: the specification of a command, and the functions that execute it.
 
 use super::columns::{Across, Action, Check, Outage, Runner};
-use super::index::Found;
-use super::types::sort;
 use crate::resp::{Args, Error, Proto, Reply};
 use crate::spec::{Group, Keys, Lock, Route, Spec, flag};
 use crate::state::{BlockingRequest, Server, Session};
@@ -67,6 +65,7 @@ pub(super) const fn row(
     let run = Run {
         handler,
         check_slots: None,
+        is_plain: None,
         combine: None,
         wait: None,
         walk: None,
@@ -150,6 +149,8 @@ pub(crate) struct Run {
     pub(crate) combine: Option<Combine>,
     /// Returns an error if it may need keys of other slots than that of its arguments.
     pub(crate) check_slots: Option<Check>,
+    /// Returns whether a request uses only the keys that it names, if the flags and the lock of the row do not say so.
+    pub(crate) is_plain: Option<fn(Args<'_>) -> bool>,
     /// Returns what the client blocks on if the handler has replied with nothing, outside of a transaction.
     pub(crate) wait: Option<Wait>,
     /// How it identifies the script, if it runs one.
@@ -262,12 +263,7 @@ impl Command {
     #[inline]
     pub(crate) fn reads_plainly(&self, args: Args<'_>) -> bool {
         self.is_plain_read()
-            || !self.has(flag::WRITE)
-                && match self.across {
-                    Across::ReadStreams(..) => true,
-                    Across::Sort => sort::has_no_patterns(args),
-                    _ => false,
-                }
+            || !self.has(flag::WRITE) && self.run.is_plain.is_some_and(|is_plain| is_plain(args))
     }
 
     /// Returns whether a standby may answer a request that does not block.
@@ -284,10 +280,4 @@ impl Command {
         self.flags & (flag::WRITE | flag::MAY_REPLICATE | flag::FILLS) != 0
             || self.run.runs.is_some() && !self.has(flag::READONLY)
     }
-}
-
-/// Returns whether a request outside of MULTI may block its client.
-#[inline]
-pub(crate) fn may_block(found: Found, args: Args<'_>) -> bool {
-    found.row.run.wait.is_some_and(|wait| !matches!(wait(args), Ok(None)))
 }

@@ -74,6 +74,7 @@ const fn on(touches: &'static [Touch], command: Command) -> Command {
 
 /// Returns a command that reads streams, also on several nodes.
 const fn reading(command: Command, merge: Merge) -> Command {
+    let command = Command { run: Run { is_plain: Some(|_| true), ..command.run }, ..command };
     waiting(command.across(Across::ReadStreams(read::each, merge)), read::wait)
 }
 
@@ -146,7 +147,8 @@ const fn of_channels(about: About, merge: Merge, handler: Handler) -> Command {
 /// Returns SORT or SORT_RO, which also read keys that depend on the elements.
 const fn sorting(about: About, keys: Keys) -> Command {
     let command = row(about, Group::Generic, keys, Route::OneSlot, Lock::All, sort::sort_key);
-    checked(command, sort::check_slots).across(Across::Sort)
+    let run = Run { is_plain: Some(sort::has_no_patterns), ..command.run };
+    checked(Command { run, ..command }, sort::check_slots).across(Across::Sort)
 }
 
 /// Returns a command whose options decide whether a coordinator can execute it.
