@@ -98,7 +98,7 @@ impl Number for Extended {
     }
 
     fn reply(self, reply: &mut Reply<'_>) {
-        reply.decimal(&self.print().unwrap_or_default());
+        reply.decimal(self.print().unwrap_or_default());
     }
 }
 
