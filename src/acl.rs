@@ -1,11 +1,12 @@
 //! The access rules of users, in the language of Redis's ACL. No state and no I/O.
 //!
 //! Users are stored and sent as text, a line `user NAME rules` for each, with hashes in place of passwords: the ids of
-//! commands differ between releases. A [`Change`] turns one such text into the next. A server compiles each line into
+//! commands differ between releases. A [`Change`] edits these [`Lines`]. A server compiles each line into
 //! [`Permissions`], whose check is derived from the command table.
 
 mod categories;
 mod change;
+mod lines;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod model;
 mod permissions;
@@ -14,6 +15,7 @@ mod text;
 
 pub(crate) use categories::{all_categories, categories, members};
 pub(crate) use change::{Change, password_rule};
+pub(crate) use lines::{Difference, Lines};
 pub(crate) use permissions::{Denial, Permissions};
 pub(crate) use rules::{Digest, Rules, Selector, hex};
 pub(crate) use text::{Line, by_name, line_of, lines_of, parse_line, text_of};

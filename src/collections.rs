@@ -15,6 +15,7 @@ pub(crate) mod allocator;
 pub(crate) mod buckets;
 mod data;
 pub(crate) mod double;
+mod filling;
 pub(crate) mod geohash;
 pub(crate) mod hash;
 pub(crate) mod hyperloglog;
@@ -31,6 +32,7 @@ pub(crate) mod tree;
 pub(crate) mod zset;
 
 pub(crate) use data::{Collection, Data, Due, Object};
+pub(crate) use filling::Filling;
 pub(crate) use hash::{Hash, HashRef};
 pub(crate) use list::{End, List, ListRef};
 pub(crate) use relocate::{Cursor, Relocate};

@@ -32,6 +32,12 @@ pub(crate) enum Feature {
     StandbyReads,
     /// A primary may have two standbys.
     TwoStandbys,
+    /// Grants and files have changes of the metadata as patches.
+    MetadataPatches,
+    /// Nodes execute a part of a command across nodes on a large key, which thus need not travel.
+    Computing,
+    /// The journal records RENAME, MOVE and COPY of a large value without that value.
+    CarriedValues,
 }
 
 impl Feature {
@@ -42,7 +48,7 @@ impl Feature {
         match self {
             LastingKeys | InheritedImports | ResidentCopies | RoomChecks => 5,
             NumberedBatches | ClusterWideCommands | OneOrderOfMessages => 5,
-            StandbyReads | TwoStandbys => 5,
+            StandbyReads | TwoStandbys | MetadataPatches | Computing | CarriedValues => 5,
         }
     }
 }

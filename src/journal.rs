@@ -22,5 +22,6 @@ pub(crate) use receiver::{Applied, Receiver, shifted};
 pub(crate) use record::{Damaged, Edit, Key, Metadata, Record, Records};
 pub(crate) use rounds::{ROUNDS_IN_FLIGHT_MAX, Rounds};
 
-/// The version of the records. It rises if they change, and if a command in them is new or gets another effect.
+/// The version of the records. It rises if they change, and if a command in them is new or gets another effect, unless that
+/// waits for a feature level.
 pub(crate) const VERSION: u16 = 1;

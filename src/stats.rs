@@ -370,23 +370,29 @@ impl Stats {
 
     /// Returns the commands that were called or rejected.
     pub(crate) fn commands(&self) -> Vec<CommandTotals> {
-        let all = self.commands.iter().map(|found| {
+        self.commands_named(|_| true)
+    }
+
+    /// Does the same for those whose full names are wanted.
+    pub(crate) fn commands_named(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<CommandTotals> {
+        let all = self.commands.iter().filter(|it| is_wanted(it.full_name)).filter_map(|found| {
             let each = || self.all().map(|worker| &worker.by_command[found.id as usize]);
             let sum = |counter: fn(&CommandStats) -> &AtomicU64| {
                 each().map(|stats| counter(stats).load(Relaxed)).sum()
             };
             let histograms = || each().filter_map(|s| s.latency.get()).map(Box::as_ref);
-            CommandTotals {
+            let (calls, rejected): (u64, u64) = (sum(|s| &s.calls), sum(|s| &s.rejected));
+            (calls + rejected > 0).then(|| CommandTotals {
                 name: found.full_name,
-                calls: sum(|s| &s.calls),
+                calls,
                 ns: sum(|s| &s.ns),
-                rejected: sum(|s| &s.rejected),
+                rejected,
                 failed: sum(|s| &s.failed),
                 latency: Snapshot::of(histograms()),
                 latency_ns: histograms().map(Histogram::sum).sum(),
-            }
+            })
         });
-        all.filter(|totals| totals.calls + totals.rejected > 0).collect()
+        all.collect()
     }
 
     /// Returns how many commands of a coordinator's clients have read keys, how many of these have needed no other process,

@@ -74,7 +74,7 @@ pub(crate) use exemptions::{Exemptions, ceiling_of};
 pub(crate) use fills::{FillLease, FillStats, Fills};
 pub(crate) use journal::feed::Feed;
 pub(crate) use journal::horizon::Hold;
-pub(crate) use journal::{Change, ChangedKey, Recorder};
+pub(crate) use journal::{Carried, Change, ChangedKey, Recorder};
 pub(crate) use keyspace::{Bound, Glimpse, Leaves, Patch, Stored, UndoLog, Visitor};
 pub(crate) use keyspace::{Counting, REPORT_BYTES_MAX, RandomKey, SlotCursor, SlotWalk};
 pub use keyspace::{Keyspace, LockSet};

@@ -7,6 +7,7 @@ mod alone;
 mod aware;
 mod clients;
 mod clocks;
+mod costs;
 mod crashes;
 mod databases;
 mod defaults;

@@ -300,13 +300,13 @@ class Fleet:
         argv = [*under, self.larder, "coordinator", f"{HOST}:{port}", *nodes, *self.parameters(workers, memory=False), *flags]
         return self.run(name, argv, port)
 
-    def server(self, under=()):
+    def server(self, under=(), flags=()):
         """Starts `larder server` alone, optionally under another program."""
         # By default, its members listen 10000 ports higher, where outgoing connections may be in the way.
         port, members = free_ports(1), f"{HOST}:{free_ports(5, 1000)}"
         argv = [*under, self.larder, "server", "--bind", HOST, "--port", port, "--cluster-addr", members, *self.parameters()]
         # The peers save nothing either.
-        argv += ["--save", ""]
+        argv += ["--save", "", *flags]
         return self.run("larder server", argv, port)
 
     def up(self, flags=()):

@@ -1,13 +1,14 @@
-"""The keys that the rows of commands.txt use, and the words that stand for them."""
+"""The keys that the rows of commands.txt use, the words that stand for them, and how requests are sent."""
 
 import hashlib
 import json
 import random
 import re
+import socket
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
-from harness.servers import request
+from harness.servers import BenchError, request
 
 
 @dataclass(frozen=True)
@@ -29,8 +30,11 @@ LIBRARY = (
 )
 # These hash tags are on three nodes. `@set` has the first, `@set2` the second, and `@out` the third.
 TAGS = {"": "{a}", "2": "{b}", "out": "{c}"}
+MANY, MANY_MAX = "MANY:", 2000
 # After a backslash, the name is that of a field.
 NAME = re.compile(r"(?<!\\)@(\w+)")
+ERROR = re.compile(rb"(?:^|\r\n)-([A-Z]{3,} [^\r]*)")
+LAST, END = request("ECHO", "the end"), b"$7\r\nthe end\r\n"
 
 Words = Callable[[int], Sequence[object]]
 # For each name: the command that adds elements, and the words of an element.
@@ -59,7 +63,14 @@ def key(name: str) -> str:
 
 def has_size(row: str) -> bool:
     """Returns whether a row is measured at each size."""
-    return bool(NAME.search(row)) or "VALUE" in row.split()
+    return bool(NAME.search(row)) or "VALUE" in row.split() or MANY in row
+
+
+def spread(words: Sequence[str], size: Size | None) -> Iterator[str]:
+    """Repeats the words that stand for many, each with its number in place of `#`."""
+    for text in words:
+        count = min(size.elements, MANY_MAX) if size and text.startswith(MANY) else 0
+        yield from [text.removeprefix(MANY).replace("#", str(at)) for at in range(count)] or [text]
 
 
 def word(text: str, size: Size | None) -> str | bytes:
@@ -85,6 +96,17 @@ def patterns(size: Size) -> list[str]:
 def line(*words: object) -> bytes:
     """Encodes a request whose words may be numbers."""
     return bytes(request(*(it if isinstance(it, bytes) else str(it) for it in words)))
+
+
+def drain(sock: socket.socket, requests: bytes) -> bytes:
+    """Sends requests, and returns their replies."""
+    sock.sendall(requests + LAST)
+    got = bytearray()
+    while not got.endswith(END):
+        if not (chunk := sock.recv(1 << 20)):
+            raise BenchError(f"the connection was closed after {requests[:80]!r}")
+        got += chunk
+    return bytes(got[: -len(END)])
 
 
 def requests(size: Size | None) -> Iterator[bytes]:

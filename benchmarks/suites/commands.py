@@ -1,12 +1,12 @@
 """CPU of every command, at three sizes, on one server and on three, beside Redis. The worst ratios come first.
 
 usage: benchmarks/run --only commands [WORD ...]    only the rows of commands.txt that contain one of the words
+       benchmarks/run --only commands others        only the rows of command_others.py
 
 The method is in docs/performance/commands.md."""
 
 import contextlib
 import math
-import re
 import shlex
 import socket
 import statistics
@@ -21,19 +21,19 @@ from harness.load import Side
 from harness.report import number, paragraphs, table
 from harness.servers import HOST, BenchError, request
 
-from suites import command_data
-from suites.command_data import Size
+from suites import command_data, command_others
+from suites.command_data import ERROR, Size, drain
 
 ROWS = Path(__file__).with_suffix(".txt")
 # Stands for opening a connection, a PING, and closing it.
 CONNECT = "connect"
 # A pipeline repeats a row so often, or as often as fits into this time.
 PIPELINE_MAX, PIPELINE_SECONDS = 100, 0.02
+# The word that selects the rows of command_others.py.
+OTHERS = "others"
 WORST = 10
 # A quicker request is never listed among the worst of the manual.
 LISTED_US_MIN = 20
-ERROR = re.compile(rb"(?:^|\r\n)-([A-Z]{3,} [^\r]*)")
-LAST, END = request("ECHO", "the end"), b"$7\r\nthe end\r\n"
 
 
 @dataclass(frozen=True)
@@ -64,17 +64,6 @@ class Measured:
     def names(self) -> list[str]:
         """Returns the cells that identify the row."""
         return [f"`{self.row if len(self.row) <= 90 else self.row[:89] + '…'}`", self.size]
-
-
-def drain(sock: socket.socket, requests: bytes) -> bytes:
-    """Sends requests, and returns their replies."""
-    sock.sendall(requests + LAST)
-    got = bytearray()
-    while not got.endswith(END):
-        if not (chunk := sock.recv(1 << 20)):
-            raise BenchError(f"the connection was closed after {requests[:80]!r}")
-        got += chunk
-    return bytes(got[: -len(END)])
 
 
 class Client:
@@ -109,7 +98,7 @@ class Client:
             dump = drain(self.socks[0], request("DUMP", command_data.word(text.removeprefix("DUMP:"), size)))
             return dump.partition(b"\r\n")[2][:-2]
 
-        return b"".join(request(*map(word, shlex.split(line))) for line in row.split("; "))
+        return b"".join(request(*map(word, command_data.spread(shlex.split(line), size))) for line in row.split("; "))
 
     def send(self, at: int, requests: bytes | None, count: int) -> bytes:
         """Sends a pipeline to a server. Without requests, connects to the server instead."""
@@ -163,7 +152,7 @@ def measure(job: Job, clients: Sequence[Client], row: str, size: Size | None) ->
     return Measured(row, size.name if size else "", (Cost(us[0], us[1]), Cost(us[2], us[3])))
 
 
-def report(measured: Sequence[Measured]) -> Result:
+def report(measured: Sequence[Measured], others: Sequence[command_others.Row]) -> Result:
     """Returns the means and the worst rows for the manual, and all rows for the report."""
     means, worst = [], []
     for at, shape in enumerate(("one server", "three servers")):
@@ -178,11 +167,14 @@ def report(measured: Sequence[Measured]) -> Result:
     ordered = sorted(measured, key=lambda it: -max(cost.ratio() or 0 for cost in it.costs))
     rows = [[*it.names(), *it.costs[0].cells(), *it.costs[1].cells()] for it in ordered]
     details = table(["row", "size", None, "one server", "µs", "three servers", "µs"], rows)
-    return Result({"commands": paragraphs(table(head, means), *worst)}, paragraphs("## All rows", details))
+    rest = table(["other work on one server", "Redis = 1", "µs"], [[name, *Cost(ours, theirs).cells()] for name, ours, theirs in others])
+    return Result({"commands": paragraphs(table(head, means), *worst), "other_work": rest}, paragraphs("## All rows", details))
 
 
 def main(job: Job) -> Result:
     """Measures the rows without a size first, and then the others at each size."""
+    if job.words == [OTHERS]:
+        return report([], command_others.measure(job))
     rows = [line for line in ROWS.read_text().splitlines() if line and not line.startswith(("#", "- "))]
     rows = [row for row in rows if not job.words or any(word in row for word in job.words)]
     if not rows:
@@ -200,4 +192,4 @@ def main(job: Job) -> Result:
                 if at % 50 == 0:
                     say(f"{size.name if size else 'no size'}: row {at + 1} of {len(chosen)}")
                 measured.append(measure(job, clients, row, size))
-    return report(measured)
+    return report(measured, [] if job.words else command_others.measure(job))

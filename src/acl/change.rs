@@ -1,8 +1,8 @@
 //! Changes of users. They are made at the server of a client, and applied where users are stored.
 
-use super::DEFAULT;
 use super::rules::{BAD_NAME, BadRule, Dialect, Digest, Rules, UNMATCHED, digest, has_space, hex};
-use super::text::{by_name, line_of, parse_line};
+use super::text::{line_of, parse_line};
+use super::{DEFAULT, Lines};
 use crate::resp::{Error, Reply};
 use crate::spec::Entry;
 use serde::{Deserialize, Serialize};
@@ -47,17 +47,16 @@ impl Change {
         Change::set(DEFAULT, ["resetpass", rule].into_iter().map(str::as_bytes), false, None)
     }
 
-    /// Returns the users after the change, and how many it has deleted.
-    pub(crate) fn apply(&self, text: &str, commands: &[Entry]) -> Result<(String, u64), Error> {
-        let line;
-        let (mut users, mut deleted) = (by_name(text)?, 0);
+    /// Makes the change, or none after an error. Returns how many users it has deleted.
+    pub(crate) fn apply(&self, users: &mut Lines, commands: &[Entry]) -> Result<u64, Error> {
+        let mut deleted = 0;
         match self {
             Change::Set { name, .. } if has_space(name) => {
                 return Err(Error::from(format!("ERR {BAD_NAME}")));
             }
             Change::Set { name, rules: words, all_channels, inherited } => {
                 let dialect = Dialect { commands: Some(commands), all_channels: *all_channels };
-                let is_first_default = name == DEFAULT && !users.contains_key(name);
+                let is_first_default = name == DEFAULT && users.get(name).is_none();
                 let mut rules = match users.get(name) {
                     Some(line) => parse_line(line)?.1,
                     None if is_first_default => {
@@ -71,18 +70,17 @@ impl Change {
                 if is_first_default && rules.is_on && rules.nopass && !is_meant {
                     return Err(WOULD_OPEN);
                 }
-                line = line_of(name, &rules);
-                users.insert(name.clone(), &line);
+                users.set(name, Some(&line_of(name, &rules)));
             }
             Change::Delete(names) if names.iter().any(|name| name == DEFAULT) => {
                 return Err(Error::new("ERR The 'default' user cannot be removed"));
             }
             Change::Delete(names) => {
-                deleted = names.iter().filter_map(|name| users.remove(name)).count() as u64;
+                deleted = names.iter().filter(|name| users.set(name, None)).count() as u64;
             }
-            Change::Load(text) => users = by_name(text)?,
+            Change::Load(text) => *users = Lines::parse(text.lines())?,
         }
-        Ok((users.into_values().flat_map(|line| [line, "\n"]).collect(), deleted))
+        Ok(deleted)
     }
 
     /// Returns whether it is a valid ACL DELUSER of this user.

@@ -9,7 +9,8 @@ use crate::resp::{Error, quote, split_words};
 use crate::spec::Entry;
 use std::collections::BTreeMap;
 
-const DAMAGED: Error = Error::new("ERR the rules of a user are damaged, or of a later release");
+pub(super) const DAMAGED: Error =
+    Error::new("ERR the rules of a user are damaged, or of a later release");
 
 /// The definition of a user in a file.
 #[derive(Clone, PartialEq)]
@@ -46,7 +47,7 @@ fn take_word(line: &str) -> Result<(Vec<u8>, &str), &'static str> {
 }
 
 /// Returns the name in a line, and its rules.
-fn take_name(line: &str) -> Result<(Vec<u8>, &str), &'static str> {
+pub(super) fn take_name(line: &str) -> Result<(Vec<u8>, &str), &'static str> {
     let (keyword, rest) = take_word(line)?;
     if !keyword.eq_ignore_ascii_case(b"user") || rest.is_empty() {
         return Err("a line must begin with `user` and a name, or with `#`");

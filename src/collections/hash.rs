@@ -90,6 +90,26 @@ impl Hash {
             Written::Replaced(expires_at) => (is_due(expires_at, now), 0),
             Written::New(len) => (true, len),
         };
+        self.note_written(entry, len, listpack_max);
+        is_new
+    }
+
+    /// Adds a new field to a packed hash of `len` fields. Returns false if it does not fit.
+    pub(super) fn append(&mut self, entry: Entry<'_>, len: usize, most: ListpackMax) -> bool {
+        match self {
+            Hash::Packed { bytes, flags } if bytes.len() + entry.size() <= PACKED_MAX => {
+                pack::reserve(bytes, entry.size());
+                entry.write(bytes);
+                *flags |= if entry.expires_at.is_some() { EXPIRES } else { 0 };
+            }
+            _ => return false,
+        }
+        self.note_written(entry, len + 1, most);
+        true
+    }
+
+    #[inline]
+    fn note_written(&mut self, entry: Entry<'_>, len: usize, listpack_max: ListpackMax) {
         let longest = entry.field.len().max(entry.value.len());
         if longest > listpack_max.value || len > listpack_max.entries {
             match self {
@@ -97,7 +117,6 @@ impl Hash {
                 Hash::Big(big) => big.flags |= HASHTABLE,
             }
         }
-        is_new
     }
 
     /// Changes when a field expires. Returns whether there is such a field.

@@ -6,7 +6,7 @@
 mod tests;
 
 use crate::collections::relocate::{Cursor, Relocate};
-use std::ops::Range;
+use std::ops::{Deref, Range};
 
 use super::pack;
 use super::tree::{Backwards, Layout, Pages, Tree};
@@ -257,14 +257,33 @@ impl List {
     }
 
     /// Adds elements at an end, one after the other: at the left, the last one becomes the first of the list.
-    pub(crate) fn push<'a>(&mut self, end: End, elements: impl IntoIterator<Item = &'a [u8]>) {
-        for element in elements {
+    pub(crate) fn push<E: Deref<Target = [u8]>>(
+        &mut self,
+        end: End,
+        elements: impl IntoIterator<Item = E>,
+    ) {
+        let mut elements = elements.into_iter().peekable();
+        while let Some(element) = elements.next().as_deref() {
             self.make_room(pack::size_of(element.len()));
             match (&mut *self, end) {
                 (Self::Packed(bytes), End::Left) => pack::insert(bytes, 0, element),
                 (Self::Packed(bytes), End::Right) => pack::insert(bytes, bytes.len(), element),
                 (Self::Big(big), End::Left) => big.tree.push_front(element),
                 (Self::Big(big), End::Right) => big.tree.push_back(element),
+            }
+            if let (Self::Big(big), End::Right, Some(_)) = (&mut *self, end, elements.peek()) {
+                // One descent of the tree serves all elements that fit into the last page.
+                big.tree.fill_last(|page| {
+                    let fits = |page: &[u8], next: &E| {
+                        page.len() + pack::size_of(next.len()) <= Elements::PAGE
+                    };
+                    let mut count = 0;
+                    while let Some(next) = elements.next_if(|next| fits(page, next)) {
+                        pack::insert(page, page.len(), &next);
+                        count += 1;
+                    }
+                    count
+                });
             }
         }
     }

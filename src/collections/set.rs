@@ -103,14 +103,33 @@ impl Set {
                 big.members.len()
             }
         };
+        self.note_added(member, len > intset_max);
+        true
+    }
+
+    /// Adds a new member to a packed set of `len` members. Returns false if it does not fit.
+    pub(super) fn append(&mut self, member: &[u8], len: usize, intset_max: usize) -> bool {
+        match self {
+            Set::Packed { bytes, .. }
+                if bytes.len() + pack::size_of(member.len()) <= PACKED_MAX =>
+            {
+                pack::insert(bytes, bytes.len(), member);
+            }
+            _ => return false,
+        }
+        self.note_added(member, len >= intset_max);
+        true
+    }
+
+    #[inline]
+    fn note_added(&mut self, member: &[u8], has_too_many: bool) {
         let flags = match self {
             Set::Packed { flags, .. } => flags,
             Set::Big(big) => &mut big.flags,
         };
-        if *flags & HASHTABLE == 0 && (len > intset_max || !is_integer(member)) {
+        if *flags & HASHTABLE == 0 && (has_too_many || !is_integer(member)) {
             *flags |= HASHTABLE;
         }
-        true
     }
 
     /// Removes a member. Returns whether it existed.

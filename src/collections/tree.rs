@@ -269,6 +269,11 @@ impl<L: Layout> Tree<L> {
         self.insert(&self.position(self.len), record);
     }
 
+    /// Lets `fill` append records to the last page, up to [`Layout::PAGE`] bytes. It returns their number.
+    pub(crate) fn fill_last(&mut self, fill: impl FnOnce(&mut Vec<u8>) -> usize) {
+        self.len += change::fill_last(&mut self.root, fill, &mut self.heap);
+    }
+
     /// Removes the record at a position.
     pub(crate) fn remove(&mut self, position: &Position) {
         self.remove_some(position, 1);

@@ -130,6 +130,26 @@ impl Zset {
         }
     }
 
+    /// Adds a new member to a packed set of `len` members. Returns false if it may not fit. `last` is where the last member
+    /// begins, if that is known.
+    pub(super) fn add_new(
+        &mut self,
+        (member, score): (&[u8], f64),
+        (len, last): (usize, &mut Option<usize>),
+        limits: Limits,
+    ) -> bool {
+        match self {
+            Zset::Packed { bytes, flags }
+                if bytes.len() + packed::size_max(member) <= PACKED_MAX =>
+            {
+                *flags = named(*flags, || len, member, limits);
+                packed::insert_after(bytes, last, member, kept(*flags, score));
+                true
+            }
+            _ => false,
+        }
+    }
+
     /// Removes a member. Returns whether it existed.
     pub(crate) fn remove(&mut self, member: &[u8]) -> bool {
         match self {

@@ -126,6 +126,10 @@ pub(crate) enum Action {
     RandomPop,
     /// Sets a key if its fill lease holds.
     Fill,
+    /// Its result has only members that all its sources have.
+    Intersect,
+    /// Its result has only members of its first source.
+    Subtract,
     /// Returns a value for another node.
     FetchValue,
     /// Stores a value that comes from another node.

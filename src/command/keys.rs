@@ -8,9 +8,7 @@ use super::types::elements::{NOT_HASH, scan_cursor};
 use super::walk::{Collect, KeyScan, Position, Random, at_once};
 use crate::resp::{Args, Error, Reply, parse_int};
 use crate::state::Server;
-use crate::store::AnyObject;
-use crate::store::{Access, Classes, Expiry, Form, Keyspace, Leaves, ScanCursor, Str, ValueRef};
-use bytes::Bytes;
+use crate::store::{Access, Classes, Form, Keyspace, ScanCursor, Str, ValueRef};
 
 /// The integers that Redis shares among keys, and the reference count that it reports for them.
 const SHARED_INTEGERS: std::ops::Range<i64> = 0..10_000;
@@ -140,12 +138,6 @@ pub(super) fn check_copy(args: Args<'_>) -> Result<(), Error> {
     copy_options(args, crate::store::DATABASES_MAX as u64).map(drop)
 }
 
-/// A copy of a value.
-enum Copied {
-    Str(Bytes, Form),
-    Object(AnyObject),
-}
-
 pub(super) fn copy(
     cx: &mut Context<'_, '_>,
     args: Args<'_>,
@@ -165,41 +157,20 @@ pub(super) fn copy(
     }
     cx.keyspace.db = target_db;
     let is_free = replace || !cx.keyspace.contains(target);
-    cx.keyspace.db = source_db;
-    let found = cx.keyspace.view(source, Access::Read).filter(|_| is_free).map(|view| {
-        let copy = match view.value {
-            // `Form::Single` would make the copy of a counter a plain string.
-            ValueRef::Str(string)
-                if view.form == Form::Natural && is_small_integer(&string, view.form) =>
-            {
-                Copied::Str(view.copy(string), Form::Single)
-            }
-            ValueRef::Str(string) => Copied::Str(view.copy(string), view.form),
-            ValueRef::Collection(collection) => Copied::Object(collection.to_object().into()),
-            ValueRef::Extension(extension) => Copied::Object(extension.into()),
-        };
-        (copy, view.charged, view.expires_at)
-    });
-    cx.keyspace.db = target_db;
     let (is_replaced, before) = (is_replaced(cx, target), cx.keyspace.overwritten(target));
-    let copied = match found {
-        Some((value, bytes, expires_at)) => {
-            let form = if let Copied::Str(_, form) = value { Some(form) } else { None };
-            let leaves = Leaves::of(form, expires_at.is_some());
-            let room = cx.keyspace.make_room_for(target, leaves, bytes + target.len());
-            let put = |()| match value {
-                Copied::Str(value, form) => {
-                    let expiry = expires_at.map_or(Expiry::Never, Expiry::At);
-                    cx.keyspace.put_as(target, (&value).into(), expiry, form)
-                }
-                Copied::Object(object) => {
-                    cx.keyspace.put_any(target, object, expires_at.unwrap_or(0))
-                }
-            };
-            room.and_then(put).map(|()| true)
-        }
-        None => Ok(false),
+    cx.keyspace.db = source_db;
+    // `Form::Single` would make the copy of a counter a plain string.
+    let form_of = |string: &[u8], form| match form {
+        Form::Natural if is_small_integer(string, form) => Form::Single,
+        _ => form,
     };
+    let copied = if is_free {
+        cx.keyspace.copy((source, Access::Read), (target_db, target), form_of)
+    } else {
+        cx.keyspace.outline(source, Access::Read);
+        Ok(false)
+    };
+    cx.keyspace.db = target_db;
     if copied == Ok(true) {
         notify_replaced(cx, is_replaced, target);
         cx.keyspace.notify(Classes::GENERIC, "copy_to", target);

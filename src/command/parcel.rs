@@ -1,18 +1,21 @@
-//! LARDER FETCH and LARDER PUT, by which a coordinator executes a command whose keys are on several nodes.
+//! LARDER FETCH, COMPUTE and PUT, by which a coordinator executes a command whose keys are on several nodes.
 //!
 //! A whole value travels as a parcel. Unlike a payload of DUMP, it keeps the deadline and the encoding, and tells how
 //! much memory it needs: a [`Header`], then the value as a single part (`dump/portions.rs`).
 
 use super::admin::larder::number;
 use super::cold::fetches_cold;
+use super::columns::Across;
+use super::index::Index;
 use super::row::Context;
 use crate::collections::Collection;
 use crate::dump::{Assembly, Limits, OwnedValue, append_shifted};
-use crate::resp::{Args, Error, Reply};
+use crate::resp::{Args, Error, Output, Reply};
 use crate::state::Server;
 use crate::stats::clock::{SHIFT_MIN_MS, shifted, stepped_ms};
 use crate::store::{
-    Access, Expiry, Form, KeyView, Keyspace, LazyValue, Leaves, ValueRef, ValueType,
+    Access, Counting, Expiry, Form, KeyView, Keyspace, LazyValue, Leaves, Policy, Store, ValueRef,
+    ValueType,
 };
 use bytes::{Buf, BufMut, Bytes};
 
@@ -130,6 +133,50 @@ fn describe(reply: &mut Reply<'_>, kind: ValueType, bytes: usize, content: Optio
         Some(content) => reply.bulk_shared(&content),
         None => reply.null(),
     }
+}
+
+/// `LARDER COMPUTE key command argument...`, which counts as no read. A command that reads the key gets its usual reply. One
+/// that stores a result works on a clone of the key, and gets two replies: its own, and that of FETCH for the result.
+pub(super) fn compute(
+    index: &'static Index,
+    cx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    reply: &mut Reply<'_>,
+) -> Result<(), Error> {
+    thread_local! {
+        /// Empty between commands.
+        static SCRATCH: Store = Store::new(0, Policy::NoEviction);
+    }
+    let (key, args) = (args.at(2), args.inner(3));
+    let found = index.lookup(args)?;
+    if found.row.is_plain_read() && found.is_single_key && args.at(1) == key {
+        let counting = std::mem::replace(&mut cx.keyspace.counting, Counting::Nowhere);
+        let done = (found.row.run.handler)(cx, args, reply);
+        cx.keyspace.counting = counting;
+        return done;
+    }
+    let stores = matches!(found.across, Across::Store { .. });
+    let destination = found.row.destination(args).filter(|_| stores).ok_or(Error::SYNTAX)?;
+    SCRATCH.with(|scratch| {
+        let (mut keyspace, mut own) = (scratch.lock_all(0, cx.now()), Output::default());
+        cx.keyspace.thaw(key).into_iter().for_each(|value| keyspace.put_back(key, value));
+        let mut inner = Context::new(cx.server, cx.session, &mut keyspace);
+        let done =
+            (found.row.run.handler)(&mut inner, args, &mut Reply::new(&mut own, reply.proto));
+        if done.is_ok() {
+            reply.array(2);
+            reply.out.append(&mut own);
+            let now = keyspace.now;
+            match keyspace.view(destination, Access::Measure) {
+                Some(it) => {
+                    describe(reply, it.value.kind(), it.charged, Some(pack(&it, None, now)))
+                }
+                None => reply.null(),
+            }
+        }
+        [key, destination].into_iter().for_each(|key| drop(keyspace.take_out(key)));
+        done
+    })
 }
 
 /// `LARDER PUT key parcel`.

@@ -12,7 +12,7 @@ use crate::spec::flag;
 use crate::state::{Client, Server, Session};
 use crate::stats::now_us;
 use crate::store::Read;
-use crate::store::{Busy, Keyspace, PrefetchStage, Store};
+use crate::store::{Busy, Keyspace, LockSet, PrefetchStage, Store};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -88,6 +88,8 @@ pub(super) fn apply(
                     | Record::Use { key, .. },
                     _,
                 ) => *key,
+                (Record::Carry(key, ..), _) if matches!(scope, Scope::All) => *key,
+                (Record::Carry(..), _) => return Err(Failure::Damaged),
                 _ => {
                     apply_keyless(receiver, &record, &scope, now);
                     if matches!(record, Record::Flush(None))
@@ -110,7 +112,15 @@ pub(super) fn apply(
             {
                 rounds.mark_key(hash as u32);
             }
-            keyspace.lock_key(hash).map_err(|Busy| Failure::Busy)?;
+            let locked = if let Record::Carry(.., source) = &record {
+                let (source, mut both) = (store.hash(source.key.name), LockSet::of_key(hash));
+                receiver.rounds.iter().for_each(|rounds| rounds.mark_key(source as u32));
+                both.add_key(source);
+                keyspace.lock(both)
+            } else {
+                keyspace.lock_key(hash)
+            };
+            locked.map_err(|Busy| Failure::Busy)?;
             keyspace.switch_to(key.db, now, key.name, hash);
             let applied = receiver.apply(&mut keyspace, (key, &record), |keyspace, edit| {
                 execute(index, &mut Context::new(server, session, keyspace), key, edit)
@@ -136,6 +146,7 @@ fn read_ahead(keyspace: &mut Keyspace<'_>, block: &[u8], scope: &Scope<'_>) -> V
     let mut bytes = 0;
     let edited = Records(block).flatten().filter_map(|record| match record {
         Record::Edit(key, edit) if !edit.words.is_empty() => keyspace.read_ahead(key.db, key.name),
+        Record::Carry(.., source) => keyspace.read_ahead(source.key.db, source.key.name),
         _ => None,
     });
     let reads = Vec::from_iter(edited.take_while(|read| {

@@ -274,6 +274,14 @@ impl Command {
             && self.action != Action::ShowsLayout
     }
 
+    /// Returns the key in which a request stores its result. Of several options that name one, the last counts.
+    pub(crate) fn destination<'a>(&self, args: Args<'a>) -> Option<&'a [u8]> {
+        let ranges = self.keys.ranges.iter().zip(self.touches);
+        let written = ranges.filter(|(_, touch)| !touch.flags.contains(&"RO"));
+        let last = written.flat_map(|(&range, _)| self.keys.positions_in(range, args)).max();
+        last.filter(|_| self.has(flag::WRITE)).map(|at| args.at(at))
+    }
+
     /// Returns whether running a request twice could differ from running it once: it may write, publish or take a lease.
     #[inline]
     pub(crate) fn has_effects(&self) -> bool {

@@ -101,7 +101,7 @@ pub(super) fn save(
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
     let path = file(cx.server)?;
-    let _changing = cx.server.users.changing.lock();
+    let _changing = cx.server.users.lines.lock();
     let users = cx.server.users.text();
     replace(Path::new(&path), users.as_bytes())
         .map_err(|error| Error::from(format!("ERR cannot replace the ACL file {path}: {error}")))?;

@@ -1,6 +1,7 @@
 //! Dispatches a request by its route. The modules below run the commands that take several steps: they wait, keep
 //! state for their client, or ask other coordinators.
 
+mod alone;
 mod atomic;
 pub(super) mod blocking;
 mod clients;
@@ -292,6 +293,8 @@ impl Coordinator {
                 }
                 if parts.is_empty() {
                     merged(&join, call.session.proto(), &[], &[])
+                } else if let Some(reply) = self.ask_own_node(call, (found, args)) {
+                    merged(&join, call.session.proto(), &[], &[Ok(reply)])
                 } else {
                     let bytes = parts.iter().map(Part::memory).sum();
                     let short = found.row.is_reply_short(args);
@@ -399,6 +402,9 @@ impl Coordinator {
 
     /// Executes a request that may concern several nodes.
     fn distribute(&self, call: &mut Call<'_>, found: Found, args: Args<'_>) -> Outcome {
+        if let Some(outcome) = self.answer_alone(call, (found, args)) {
+            return outcome;
+        }
         let class = self.class_of(call, found, args);
         let names_scripts = found.row.route == Route::LocalAndNodes(Merge::Known);
         if !Self::is_in_turn(call, class) || names_scripts && self.learn(call, args.from(2)) {

@@ -44,6 +44,13 @@ pub(super) fn listpack(bytes: &[u8]) -> Result<Elements<'_>, Unreadable> {
         let before = reader.rest.len();
         let element = listpack_element(reader)?;
         let len = before - reader.rest.len();
+        if len < 0x80 {
+            return if reader.byte()? == len as u8 {
+                Ok(element)
+            } else {
+                Err(Unreadable::Content)
+            };
+        }
         // The old form of a length that has two begins with a superfluous zero.
         let stated = back_length(len, reader.rest.first() == Some(&0));
         let is_intact = reader.bytes(stated.len() as u64)? == &stated[..];

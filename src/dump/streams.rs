@@ -298,26 +298,29 @@ fn read_entries(
     check_texts(names, most)?;
     let names = (0..names).map(|_| next()).collect::<Result<Vec<_>, _>>()?;
     int(next()?)?;
+    let mut texts = Vec::new();
     for _ in 0..count.saturating_add(deleted) {
         let (flags, ms, seq) = (int(next()?)?, int(next()?)?, int(next()?)?);
         let id =
             Id { ms: first.ms.wrapping_add_signed(ms), seq: first.seq.wrapping_add_signed(seq) };
         let is_same = flags & SAME_FIELDS != 0;
-        let texts = if is_same { names.len() as i64 } else { int(next()?)?.saturating_mul(2) };
-        check_texts(texts, most)?;
-        let texts = (0..texts).map(|_| next()).collect::<Result<Vec<_>, _>>()?;
+        let len = if is_same { names.len() as i64 } else { int(next()?)?.saturating_mul(2) };
+        check_texts(len, most)?;
+        texts.clear();
+        for _ in 0..len {
+            texts.push(next()?);
+        }
         int(next()?)?;
         if flags & DELETED != 0 {
             continue;
         }
         // Names that the entries share are in the payload once, but in each of our blocks.
         let shared = if is_same { &names[..] } else { &[] };
-        let mut fields: Vec<&[u8]> = Vec::with_capacity(shared.len() + texts.len());
-        for (at, text) in texts.iter().enumerate() {
-            fields.extend(shared.get(at).map(|name| &name[..]));
-            fields.push(text);
-        }
-        let added = stream.log.add(NewId::Exactly(id), fields.iter().copied(), 0, limits);
+        let fields = (0..shared.len() + texts.len()).map(|at| match is_same {
+            true => &[shared, &texts][at % 2][at / 2][..],
+            false => &texts[at][..],
+        });
+        let added = stream.log.add(NewId::Exactly(id), fields, 0, limits);
         added.map_err(|_| Unreadable::Content)?;
         check_size(stream, most)?;
     }

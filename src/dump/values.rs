@@ -3,7 +3,7 @@
 use super::read::{Reader, Text};
 use super::{Limits, Refusal, Unreadable, kind, packed, streams};
 use crate::collections::hash::Entry;
-use crate::collections::{End, Hash, List, Object, Set, Zset, double};
+use crate::collections::{End, Filling, Hash, List, Object, Set, Zset, double};
 use crate::resp::parse_int;
 
 /// A list node that is a single element of any size.
@@ -68,7 +68,7 @@ pub(super) fn of_valkey(
     if kind != kind::VALKEY_HASH_EXPIRING {
         return Err(Unreadable::Content.into());
     }
-    let mut hash = Hash::new();
+    let mut hash = <(Hash, Filling)>::default();
     for _ in 0..reader.number()? {
         let (field, value) = (reader.string()?, reader.string()?);
         let expires_at = match reader.time()? {
@@ -78,7 +78,7 @@ pub(super) fn of_valkey(
         };
         put(&mut hash, &field, &value, expires_at, limits)?;
     }
-    unless_vacant(Object::Hash(hash))
+    unless_vacant(Object::Hash(hash.0))
 }
 
 fn unless_vacant(object: Object) -> Result<Object, Refusal> {
@@ -108,11 +108,13 @@ fn list(kind: u8, reader: &mut Reader<'_>) -> Result<List, Unreadable> {
 }
 
 /// Appends elements to a list.
-fn extend<'a>(list: &mut List, elements: impl Iterator<Item = Item<'a>>) -> Result<(), Unreadable> {
-    for element in elements {
-        list.push(End::Right, [&*element?]);
-    }
-    Ok(())
+pub(super) fn extend<'a>(
+    list: &mut List,
+    elements: impl Iterator<Item = Item<'a>>,
+) -> Result<(), Unreadable> {
+    let mut result = Ok(());
+    list.push(End::Right, elements.map_while(|it| it.map_err(|error| result = Err(error)).ok()));
+    result
 }
 
 /// Reads a set whose encoding has an expiry time for each member. All of those must be 0, which means none.
@@ -140,9 +142,9 @@ fn lasting_set(kind: u8, reader: &mut Reader<'_>, limits: Limits) -> Result<Set,
 }
 
 fn set<'a>(members: impl Iterator<Item = Item<'a>>, limits: Limits) -> Result<Set, Unreadable> {
-    let mut set = Set::new();
+    let (mut set, mut filling) = (Set::new(), Filling::default());
     for member in members {
-        if !set.add(&member?, limits.intset) {
+        if !filling.add(&mut set, &member?, limits.intset) {
             return Err(Unreadable::Content);
         }
     }
@@ -154,32 +156,31 @@ fn zset<'a>(
     mut elements: impl Iterator<Item = Item<'a>>,
     limits: Limits,
 ) -> Result<Zset, Unreadable> {
-    let mut zset = Zset::new();
+    let mut zset = <(Zset, Filling)>::default();
     while let Some(member) = elements.next() {
         let score = elements.next().unwrap_or(Err(Unreadable::Content))?;
         add(&mut zset, &member?, double::parse(&score), limits)?;
     }
-    Ok(zset)
+    Ok(zset.0)
 }
 
 /// Adds a member, which must be new and have a valid score.
 fn add(
-    zset: &mut Zset,
+    (zset, filling): &mut (Zset, Filling),
     member: &[u8],
     score: Option<f64>,
     limits: Limits,
 ) -> Result<(), Unreadable> {
-    let score = score.filter(|score| !score.is_nan()).ok_or(Unreadable::Content)?;
-    let mut is_new = false;
-    zset.update(member, limits.zset, |old| {
-        is_new = old.is_none();
-        Some(score)
-    });
-    if is_new { Ok(()) } else { Err(Unreadable::Content) }
+    let score = score.ok_or(Unreadable::Content)?;
+    if filling.score(zset, (member, score), limits.zset) {
+        Ok(())
+    } else {
+        Err(Unreadable::Content)
+    }
 }
 
 fn plain_zset(kind: u8, reader: &mut Reader<'_>, mut limits: Limits) -> Result<Zset, Unreadable> {
-    let (mut zset, count) = (Zset::new(), reader.number()?);
+    let (mut zset, count) = (<(Zset, Filling)>::default(), reader.number()?);
     if count > limits.zset.entries as u64 {
         // It is a skiplist from the first member on, which keeps scores of -0.
         limits.zset.entries = 0;
@@ -198,7 +199,7 @@ fn plain_zset(kind: u8, reader: &mut Reader<'_>, mut limits: Limits) -> Result<Z
         };
         add(&mut zset, &member, score, limits)?;
     }
-    Ok(zset)
+    Ok(zset.0)
 }
 
 /// Reads alternating fields and values.
@@ -206,12 +207,12 @@ fn hash<'a>(
     mut elements: impl Iterator<Item = Item<'a>>,
     limits: Limits,
 ) -> Result<Hash, Unreadable> {
-    let mut hash = Hash::new();
+    let mut hash = <(Hash, Filling)>::default();
     while let Some(field) = elements.next() {
         let value = elements.next().unwrap_or(Err(Unreadable::Content))?;
         put(&mut hash, &field?, &value, 0, limits)?;
     }
-    Ok(hash)
+    Ok(hash.0)
 }
 
 /// Reads a hash whose names all precede its values. A listpack of values begins with the id of a template.
@@ -237,15 +238,14 @@ fn named(kind: u8, reader: &mut Reader<'_>, limits: Limits) -> Result<Hash, Unre
 
 /// Adds a field, which must be new. `expires_at` is 0 if it does not expire.
 fn put(
-    hash: &mut Hash,
+    (hash, filling): &mut (Hash, Filling),
     field: &[u8],
     value: &[u8],
     expires_at: u64,
     limits: Limits,
 ) -> Result<(), Unreadable> {
     let entry = Entry { field, value, expires_at: Some(expires_at).filter(|&time| time > 0) };
-    // At time 0 no field has expired.
-    if expires_at < EXPIRY_END && hash.set(entry, 0, limits.hash) {
+    if expires_at < EXPIRY_END && filling.set(hash, entry, limits.hash) {
         Ok(())
     } else {
         Err(Unreadable::Content)
@@ -254,7 +254,7 @@ fn put(
 
 /// Reads a hash with expiring fields: each has the difference to the earliest time plus 1, or 0 if it does not expire.
 fn expiring(reader: &mut Reader<'_>, limits: Limits) -> Result<Hash, Unreadable> {
-    let (first, mut hash) = (reader.time()?, Hash::new());
+    let (first, mut hash) = (reader.time()?, <(Hash, Filling)>::default());
     for _ in 0..reader.number()? {
         let expires_at = match reader.number()? {
             0 => 0,
@@ -263,13 +263,13 @@ fn expiring(reader: &mut Reader<'_>, limits: Limits) -> Result<Hash, Unreadable>
         let (field, value) = (reader.string()?, reader.string()?);
         put(&mut hash, &field, &value, expires_at, limits)?;
     }
-    Ok(hash)
+    Ok(hash.0)
 }
 
 /// Reads a hash with expiring fields from a listpack of fields, values and times.
 fn packed_expiring(reader: &mut Reader<'_>, limits: Limits) -> Result<Hash, Unreadable> {
     reader.time()?;
-    let (bytes, mut hash) = (reader.string()?, Hash::new());
+    let (bytes, mut hash) = (reader.string()?, <(Hash, Filling)>::default());
     let mut elements = packed::listpack(&bytes)?;
     while let Some(field) = elements.next() {
         let mut next = || elements.next().unwrap_or(Err(Unreadable::Content));
@@ -277,5 +277,5 @@ fn packed_expiring(reader: &mut Reader<'_>, limits: Limits) -> Result<Hash, Unre
         let time = parse_int(&time).and_then(|time| u64::try_from(time).ok());
         put(&mut hash, &field?, &value, time.ok_or(Unreadable::Content)?, limits)?;
     }
-    Ok(hash)
+    Ok(hash.0)
 }

@@ -58,7 +58,7 @@ pub(crate) fn render(
         let known = match *section {
             "server" => server_section(server, &mut body),
             "clients" => clients_section(server, &mut body),
-            "memory" => memory_section(node, keyspace, &mut body),
+            "memory" => memory_section(server, node, keyspace, &mut body),
             "persistence" => persistence_section(node, keyspace, &mut body),
             "stats" => stats_section(server, node, keyspace, &mut body),
             "replication" => super::replication::section(server, &mut body),
@@ -89,6 +89,59 @@ pub(crate) fn render(
         }
     }
     out
+}
+
+/// Adds the section `# Nodes`, from the address and the [`node_line`] of each node.
+pub(crate) fn add_nodes<'a>(info: &mut String, nodes: impl IntoIterator<Item = (&'a str, String)>) {
+    info.push_str(if info.is_empty() { "# Nodes\r\n" } else { "\r\n# Nodes\r\n" });
+    for (number, (addr, line)) in nodes.into_iter().enumerate() {
+        info.push_str(&format!("node{number}:addr={addr},{line}\r\n"));
+    }
+}
+
+/// The figures in the line of a node, each with its name in the node's own INFO.
+pub(crate) const NODE_FIGURES: [(&str, &str); 9] = [
+    ("memory", "used_memory"),
+    ("maxmemory", "maxmemory"),
+    ("hits", "keyspace_hits"),
+    ("misses", "keyspace_misses"),
+    ("evictions", "evicted_keys"),
+    ("expirations", "expired_keys"),
+    ("ops_per_sec", "instantaneous_ops_per_sec"),
+    ("p50_us", "latency_p50_us"),
+    ("p99_us", "latency_p99_us"),
+];
+
+/// Returns the line of a node that has answered, with its [`NODE_FIGURES`].
+pub(crate) fn node_line(
+    state: &str,
+    keys: u64,
+    figures: impl IntoIterator<Item = String>,
+) -> String {
+    let named = NODE_FIGURES.iter().zip(figures).map(|((name, _), it)| format!(",{name}={it}"));
+    format!("state={state},keys={keys}{}", String::from_iter(named))
+}
+
+/// Returns the address and the line of a node in this process. `memory` replaces the real figure.
+pub(crate) fn own_node_line<'a>(
+    node: &'a Server,
+    keyspace: &Keyspace<'_>,
+    memory: Option<u64>,
+) -> (&'a str, String) {
+    let budget = node.store.as_ref().map(|store| &store.budget);
+    let (used, limit) = budget.map_or((0, 0), |it| (it.used() as u64, it.limit()));
+    let (shard, latency, [rate, ..]) = (keyspace.stats(), node.stats.latency(), node.stats.rates());
+    let memory = memory.unwrap_or(used);
+    let counts = [memory, limit, shard.hits, shard.misses, shard.evicted, shard.expired, rate];
+    let latencies = [50.0, 99.0].map(|percent| format!("{:.1}", latency.percentile_us(percent)));
+    let keys = keyspace.shown_databases().iter().map(|db| db.keys).sum();
+    let line = node_line("up", keys, counts.iter().map(u64::to_string).chain(latencies));
+    (node.member().map_or("", |it| &it.address), line)
+}
+
+/// Returns the sum of a figure over a server and its node, which may be the same.
+fn of_both(server: &Server, node: &Server, figure: impl Fn(&Server) -> u64) -> u64 {
+    figure(node) + if std::ptr::eq(server, node) { 0 } else { figure(server) }
 }
 
 /// Constant fields, as there is no fork.
@@ -140,7 +193,7 @@ fn server_section(server: &Server, out: &mut String) -> Written {
 /// Returns the allocated bytes, bytes in active pages, and resident bytes: those of the allocator, plus the store's
 /// cells, which are mapped separately.
 pub(crate) fn allocator(keyspace: &Keyspace<'_>) -> (u64, u64, u64) {
-    let (allocated, active, resident) = process::allocator();
+    let (allocated, active, resident) = process::recent_allocator();
     let cells = keyspace.cells();
     let (used, committed) = (cells.used as u64, cells.committed as u64);
     (allocated + used, active + committed, resident + committed)
@@ -151,11 +204,9 @@ fn buffers(server: &Server) -> impl Iterator<Item = (u64, u64)> {
     server.clients.all().into_iter().map(|client| client.buffers())
 }
 
-/// Returns the memory for other purposes than keys and values, in bytes: of the empty store, of the store with its
-/// entries, and for clients, which `maxmemory` does not include.
-pub(crate) fn overhead(server: &Server, keyspace: &Keyspace<'_>) -> (u64, u64, u64) {
-    let clients = server.clients.all().iter().map(|client| client.memory()).sum();
-    (server.startup_bytes, keyspace.overhead() as u64, clients)
+/// Returns the memory for clients in bytes, which `maxmemory` does not include.
+pub(crate) fn clients_memory(server: &Server) -> u64 {
+    server.clients.all().iter().map(|client| client.memory()).sum()
 }
 
 fn clients_section(server: &Server, out: &mut String) -> Written {
@@ -198,7 +249,12 @@ fn scripts(server: &Server, out: &mut String) -> Written {
     writeln!(out, "used_memory_scripts:{texts}\r\nused_memory_scripts_human:{}\r", human(texts))
 }
 
-fn memory_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) -> Written {
+fn memory_section(
+    front: &Server,
+    server: &Server,
+    keyspace: &Keyspace<'_>,
+    out: &mut String,
+) -> Written {
     let (allocated, active, resident) = allocator(keyspace);
     let rss = process::resident_bytes();
     let (mut used, mut peak, mut max, mut policy) = (0, 0, 0, Policy::default());
@@ -209,7 +265,8 @@ fn memory_section(server: &Server, keyspace: &Keyspace<'_>, out: &mut String) ->
     }
     let policy = policy.name();
     let total = process::total_memory();
-    let (startup, overhead, clients) = overhead(server, keyspace);
+    let (startup, overhead) = (server.startup_bytes, keyspace.overhead() as u64);
+    let clients = of_both(front, server, clients_memory);
     let dataset = used.saturating_sub(overhead);
     for (name, value) in [
         ("used_memory", used),
@@ -442,7 +499,7 @@ fn stats_section(
         ("total_eviction_exceeded_time", 0),
         ("current_eviction_exceeded_time", 0),
         ("evicted_keys", shard.evicted),
-        ("evicted_clients", server.clients.memory.evicted()),
+        ("evicted_clients", of_both(server, node, |it| it.clients.memory.evicted())),
         ("evicted_scripts", server.scripts.evicted()),
         ("client_query_buffer_limit_disconnections", requests),
         ("client_output_buffer_limit_disconnections", output),

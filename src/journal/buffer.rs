@@ -222,7 +222,7 @@ impl Buffer {
     }
 
     /// Replaces the clone of a key's old value by a removal, so that clones keep no memory that the store has given up.
-    fn supersede(&mut self, key: Key<'_>) {
+    pub(super) fn supersede(&mut self, key: Key<'_>) {
         if !self.clones.is_empty()
             && let Some(Cloned { at, db, size }) = self.clones.remove(&(key.db, key.name.to_vec()))
         {
@@ -231,7 +231,14 @@ impl Buffer {
         }
     }
 
-    /// Does the same for all keys of a database, or of all.
+    /// Keeps the clone of a key's value whatever becomes of the key, since a later record needs that value.
+    pub(super) fn keep_clone(&mut self, key: Key<'_>) {
+        if !self.clones.is_empty() {
+            self.clones.remove(&(key.db, key.name.to_vec()));
+        }
+    }
+
+    /// Supersedes the clones of all keys of a database, or of all.
     pub(super) fn flush(&mut self, db: Option<u8>) {
         let flushed = self.clones.keys().filter(|(of, _)| db.is_none_or(|db| db == *of));
         for (db, name) in flushed.cloned().collect::<Vec<_>>() {

@@ -19,6 +19,8 @@ impl Names {
             match record {
                 Record::String(key, ..)
                 | Record::Value(key, ..)
+                // The removal of its source follows.
+                | Record::Carry(key, ..)
                 | Record::Removal(key)
                 | Record::Edit(key, _) => {
                     self.encoded.push(key.db);

@@ -1,12 +1,12 @@
 //! The records that wait for a reader. Writers append them, and are slowed down if too many wait.
 //!
 //! Each shard has its own buffer, so that writers of different shards share no lock. The reader merges the buffers. The
-//! records of one key keep their order, and no record passes a flush or a swap.
+//! records of one key keep their order, and no record passes a flush, a swap or a carried value.
 
 use super::buffer::{Buffer, Item, Ordered, Sequence, Sizes};
-use super::record::{Key, Record};
+use super::record::{Key, Metadata, Record, Source};
 use super::rounds::Rounds;
-use crate::store::{Change, ChangedKey, DbSet, Recorder, SHARDS};
+use crate::store::{Carried, Change, ChangedKey, DbSet, Recorder, SHARDS};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -76,6 +76,7 @@ pub(super) struct Queue {
     /// Above 0 while nobody reads: writers do not pause, and the records may take this many bytes.
     pub(super) backlog: AtomicUsize,
     pub(super) has_uses: AtomicBool,
+    pub(super) takes_carried: AtomicBool,
     pub(super) has_ended: AtomicBool,
     pub(super) has_overflowed: AtomicBool,
 }
@@ -148,8 +149,10 @@ impl Queue {
             self.count(shard);
         }
         let (place, first) = (self.sequence.advance(), &mut shards[0].buffer);
-        first.items.extend(record.map(|record| Ordered { place, item: Item::of(&record) }));
-        first.sizes.encoded += size_of::<Ordered>();
+        let item = record.as_ref().map(Item::of);
+        let bytes = if let Some(Item::Block(block)) = &item { block.len() } else { 0 };
+        first.items.extend(item.map(|item| Ordered { place, item }));
+        first.sizes.encoded += size_of::<Ordered>() + bytes;
         self.filled.fetch_or(1, SeqCst);
     }
 
@@ -230,6 +233,22 @@ impl Recorder for Queue {
             }
             buffer.add_use(Key { db: used.db, name: used.name }, frequency, &self.sequence);
         }
+    }
+
+    fn takes_carried(&self) -> bool {
+        self.takes_carried.load(Relaxed)
+    }
+
+    fn carried(&self, Carried { source, target, view, keeps_source }: Carried<'_>) {
+        self.check_size();
+        let [from, to] = [source, target].map(|it| Key { db: it.db, name: it.name });
+        self.shards[source.shard].lock().buffer.keep_clone(from);
+        let metadata = Metadata::of(view, self.shards[target.shard].lock().buffer.shift_ms);
+        let record = Record::Carry(to, metadata, Source { key: from, is_kept: keeps_source });
+        self.add_for_all(Some(record), 0, |buffer| {
+            buffer.supersede(to);
+            buffer.used |= 1 << to.db;
+        });
     }
 
     fn barrier(&self) {

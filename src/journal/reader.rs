@@ -118,6 +118,11 @@ impl Reader {
         self.queue.has_uses.store(is_on, SeqCst);
     }
 
+    /// Sets whether the value of a key that is renamed or copied is left out. The receiver must have all slots.
+    pub(crate) fn record_carried(&self, is_on: bool) {
+        self.queue.takes_carried.store(is_on, SeqCst);
+    }
+
     /// Returns whether records are waiting. The read of a key adds a record without beginning a round, so a caller that looks
     /// only at rounds would miss that record.
     pub(crate) fn has_records(&self) -> bool {

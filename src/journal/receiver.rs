@@ -3,11 +3,11 @@
 //! Nothing that a later record may need expires by the receiver's clock: the sender records its own expiries. A copy
 //! may be evicted, however. Commands for it are then skipped, as they would create a fragment of the value.
 
-use super::record::{Damaged, Edit, Key, Metadata, Record};
+use super::record::{Damaged, Edit, Key, Metadata, Record, Source};
 use super::rounds::Rounds;
 use crate::collections::Kind;
 use crate::dump::{Assembly, Limits, OwnedValue};
-use crate::store::{Error, Expiry, Form, Hold, Insistence, Keyspace, Store, Str};
+use crate::store::{Access, Error, Expiry, Form, Hold, Insistence, Keyspace, Store, Str};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -175,6 +175,7 @@ impl Receiver {
                 }
                 edited?
             }
+            Record::Carry(_, metadata, source) => self.carry(keyspace, key, metadata, source),
             Record::Removal(_) => {
                 keyspace.remove(key.name);
                 true
@@ -192,6 +193,38 @@ impl Receiver {
             keyspace.close_changes();
         }
         Ok(if is_done { Applied::Done } else { Applied::Refused })
+    }
+
+    /// Gives a key the value of another one, which must be locked too. Returns whether there was room.
+    fn carry(
+        &self,
+        keyspace: &mut Keyspace<'_>,
+        key: Key<'_>,
+        metadata: Metadata,
+        Source { key: source, is_kept }: Source<'_>,
+    ) -> bool {
+        keyspace.clear_key();
+        keyspace.db = source.db;
+        let old = keyspace.view_stored(source.name).and_then(|view| view.expires_at);
+        let is_due = old.is_some_and(|at| at <= keyspace.now);
+        let lifted = if is_due { keyspace.set_deadline(source.name, None) } else { Ok(()) };
+        let carried = lifted.and_then(|()| match is_kept {
+            true => keyspace.copy((source.name, Access::Measure), (key.db, key.name), |_, it| it),
+            false => keyspace.carry(source.name, key.db, key.name),
+        });
+        let restored = keyspace.set_deadline(source.name, old);
+        keyspace.db = key.db;
+        if carried == Ok(false) {
+            // The source has been evicted here, so its value counts as evicted under the new name too.
+            keyspace.remove(key.name);
+            return restored.is_ok();
+        }
+        let Metadata { deadline, idle_s, frequency, .. } = metadata;
+        let deadline = deadline.map(|at| shifted(at, self.shift_ms));
+        if deadline.is_none_or(|at| at > keyspace.now) {
+            self.at_time_of_use(keyspace, |it| it.note_uses(key.name, Some(idle_s), frequency));
+        }
+        carried.and(restored).is_ok() && keyspace.set_deadline(key.name, deadline).is_ok()
     }
 
     /// Stores the value whose last portion has arrived. Returns whether there was room.

@@ -11,6 +11,7 @@
 //! 8 flush    database                       255 for all
 //! 9 swap     database database
 //! 10 use     key counter                    the key was read
+//! 11 carry   key deadline uses kept key     the first key gets the value of the second, which stays if `kept` is 1
 //! ```
 //!
 //! A database is a byte, and a key is a database and a text. Numbers are LEB128, and a text follows its length. Times are
@@ -33,6 +34,7 @@ const EDIT: u8 = 7;
 const FLUSH: u8 = 8;
 const SWAP: u8 = 9;
 const USE: u8 = 10;
+const CARRY: u8 = 11;
 const ALL_DATABASES: u8 = 255;
 /// No clock shows a later time, so commands can calculate with it.
 const CLOCK_MAX: u64 = 1 << 46;
@@ -84,24 +86,42 @@ pub(crate) struct Edit<'a> {
     pub(crate) words: SmallVec<&'a [u8], 6>,
 }
 
+/// Where the value of a key comes from.
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    pub(crate) key: Key<'a>,
+    pub(crate) is_kept: bool,
+}
+
 /// A record.
 pub(crate) enum Record<'a> {
     Time(u64),
     String(Key<'a>, Metadata, &'a [u8]),
     Value(Key<'a>, Metadata, u64),
-    Portion { bytes: &'a [u8], is_last: bool },
+    Portion {
+        bytes: &'a [u8],
+        is_last: bool,
+    },
     Removal(Key<'a>),
     Edit(Key<'a>, Edit<'a>),
     Flush(Option<u8>),
     Swap(u8, u8),
-    Use { key: Key<'a>, frequency: Option<u8> },
+    Use {
+        key: Key<'a>,
+        frequency: Option<u8>,
+    },
+    /// Only standbys and logs get these, so their receivers have all slots.
+    Carry(Key<'a>, Metadata, Source<'a>),
 }
 
 impl<'a> Record<'a> {
     /// Returns the key whose earlier records this one makes obsolete.
     pub(crate) fn replaces(&self) -> Option<Key<'a>> {
         match *self {
-            Record::String(key, ..) | Record::Value(key, ..) | Record::Removal(key) => Some(key),
+            Record::String(key, ..)
+            | Record::Value(key, ..)
+            | Record::Carry(key, ..)
+            | Record::Removal(key) => Some(key),
             _ => None,
         }
     }
@@ -140,6 +160,10 @@ impl<'a> Record<'a> {
             Record::Use { key, frequency } => {
                 begin(out, USE, key);
                 counter(out, frequency);
+            }
+            Record::Carry(key, metadata, source) => {
+                head(out, CARRY, key, metadata);
+                begin(out, source.is_kept.into(), source.key);
             }
         }
     }
@@ -226,6 +250,11 @@ impl<'a> Records<'a> {
             FLUSH => Record::Flush(Some(self.db()?)),
             SWAP => Record::Swap(self.db()?, self.db()?),
             USE => Record::Use { key: self.key()?, frequency: self.counter()? },
+            CARRY => {
+                let (key, metadata) = (self.key()?, self.metadata()?);
+                let is_kept = self.byte()?.try_into().ok()?;
+                Record::Carry(key, metadata, Source { key: self.key()?, is_kept })
+            }
             _ => return None,
         })
     }

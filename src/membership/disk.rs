@@ -2,6 +2,7 @@
 //! to join, known coordinators, the cluster's metadata and, on the leader, the slot table.
 
 pub(super) mod format;
+mod metadata;
 mod repair;
 
 pub(super) use crate::filesystem::deferred::replace;
@@ -13,6 +14,7 @@ use crate::cluster::{ClusterId, NodeId, Table};
 use crate::filesystem::{Draft, create_directory, open_lock, sync_directory};
 use anyhow::{Context, Result, anyhow};
 use libp2p::identity::Keypair;
+use metadata::MetadataFile;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -65,8 +67,9 @@ pub(super) struct Belonging {
 pub struct DataDir {
     path: PathBuf,
     _lock: File,
-    /// Held while the addresses of coordinators, or the metadata, are written.
+    /// Held while the addresses of coordinators are written.
     noting: Mutex<()>,
+    metadata: MetadataFile,
 }
 
 impl DataDir {
@@ -99,7 +102,8 @@ impl DataDir {
             ))
             .with_context(what);
         }
-        Ok(DataDir { path, _lock: lock, noting: Mutex::default() })
+        let metadata = MetadataFile::new(path.join(METADATA));
+        Ok(DataDir { path, _lock: lock, noting: Mutex::default(), metadata })
     }
 
     /// Returns where it is.
@@ -191,16 +195,12 @@ impl DataDir {
     pub(crate) fn metadata(&self) -> Result<Metadata> {
         let help = "replace it by the same file of another member. At a lone server, remove it: the keys stay, but \
                     users and settings return to those of its flags and files";
-        Ok(self.read(METADATA, help)?.unwrap_or_default())
+        Ok(metadata::read(&self.path.join(METADATA), help)?.unwrap_or_default())
     }
 
     /// Writes the metadata, unless a later call has been faster.
     pub(super) fn write_metadata(&self, metadata: &Metadata) -> Result<()> {
-        let _turn = self.noting.lock();
-        match self.metadata() {
-            Ok(stored) if stored == *metadata || stored.stamp.supersedes(&metadata.stamp) => Ok(()),
-            _ => self.write(METADATA, metadata),
-        }
+        self.metadata.write(metadata)
     }
 
     /// Changes the metadata, or a member's copy of it. No member of the cluster may be running.
@@ -217,7 +217,7 @@ impl DataDir {
         }
         // It replaces a copy that a crash has left as it was.
         metadata.stamp.version += u64::from(is_original);
-        self.write(METADATA, &metadata)
+        self.metadata.replace(&metadata)
     }
 
     pub(crate) fn member_id(&self) -> Result<NodeId> {
@@ -334,7 +334,7 @@ impl DataDir {
 
 /// Reads the metadata in the directory of a member, which may be running.
 pub(crate) fn stored_metadata(directory: &Path) -> Result<Option<Metadata>> {
-    format::read(&directory.join(METADATA), "create its search indexes again with FT.CREATE")
+    metadata::read(&directory.join(METADATA), "create its search indexes again with FT.CREATE")
 }
 
 /// Returns the cluster and the known coordinators of a member that has run below a feature level, and changes no file.

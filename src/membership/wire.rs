@@ -4,7 +4,7 @@
 //! values are maps, too. So older releases can skip fields and kinds that newer ones add (`cluster/protocol/versions.rs`).
 
 use crate::cluster::commit::Inquiry;
-use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Stamp};
+use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Patch, Stamp};
 use crate::cluster::migration::colocation::{Survey, Vote};
 use crate::cluster::status::delays::Delay;
 use crate::cluster::status::machines::{Card, Register};
@@ -60,6 +60,9 @@ pub(super) struct Holding {
     /// The memory of a node's exempt keys, if it has any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) exempt_bytes: Option<u64>,
+    /// The stored settings for which the member has another value. `None` stands for all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) own_settings: Option<Vec<String>>,
 }
 
 /// What a grant says about metadata, and to operators.
@@ -67,8 +70,10 @@ pub(super) struct Holding {
 #[serde(default)]
 pub(super) struct Offer {
     pub(super) stamp: Stamp,
-    /// `None` if the member has it.
+    /// `None` if the member has it, or gets a patch.
     pub(super) metadata: Option<Metadata>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) patch: Option<Patch>,
     /// What an operator should do about the feature level.
     pub(super) advice: Option<String>,
     /// Whom slots wait for.

@@ -14,6 +14,7 @@ use super::format::Rounds;
 use super::{kept, watermark};
 use crate::config::Setting;
 use crate::config::file::named_snapshot;
+use crate::feature::Feature;
 use crate::filesystem::{Draft, deferred, uncache, uncache_path};
 use crate::state::durability::replication::Outflow;
 use crate::state::{LogFailure, NodeHandle, Server, SyncPolicy};
@@ -250,6 +251,7 @@ impl<'scope, 'env> Keeper<'scope, 'env> {
     fn append(&self, files: &mut Files, is_awaited: bool) -> Result<()> {
         let (node, Some(file)) = (self.node, &mut files.current) else { return Ok(()) };
         file.journal.record_uses(node.server.member().is_some());
+        file.journal.record_carried(node.server.metadata.supports(Feature::CarriedValues));
         // Nobody waits for the records of reads, so these are written once a second.
         let has_uses =
             file.journal.has_records() && (is_awaited || file.round.1.elapsed() >= SECOND);

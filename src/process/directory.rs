@@ -249,7 +249,9 @@ fn prefer_own_files(options: &Options, data: &DataDir, nodes: &[DataDir]) -> Res
     let forget = |metadata: &mut Metadata| {
         metadata.settings.retain(|name, _| !is_given(name));
         metadata.users.take_if(|users| {
-            users.retain(|line| !(replaced.has_password && line.starts_with("user default ")));
+            if replaced.has_password {
+                users.set(crate::acl::DEFAULT, None);
+            }
             replaced.has_users
         });
     };

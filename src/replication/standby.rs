@@ -16,6 +16,7 @@ pub(crate) use backlog::Retained;
 
 use super::pace::Pace;
 use crate::cluster::{ELECTION_MAX_MS, Member, now_ms};
+use crate::feature::Feature;
 use crate::journal::{Names, Reader, frame};
 use crate::slot::SlotSet;
 use crate::state::NodeHandle;
@@ -350,6 +351,7 @@ impl Task {
     async fn begin_round(&self, backlog: &mut Backlog, line: &mut Line<'_>, end: u8) -> Result<()> {
         let changes = self.stand_still().filter(|_| end == frame::COMPLETE);
         backlog.journal.record_uses(true);
+        backlog.journal.record_carried(self.node.server.metadata.supports(Feature::CarriedValues));
         let (round, cut, mut notes, position) = backlog.journal.cut(|| {
             self.outflow.cut().map(|(round, mut notes)| {
                 let own = notes.len();

@@ -3,6 +3,7 @@
 
 use super::replies::Replies;
 use super::timers::sleep;
+use crate::acl::Change;
 use crate::cluster::metadata::Edit;
 use crate::cluster::{LEASE_MS, MARGIN_MS};
 use crate::command::{self, Found, Outage, Route, Runner, Undo, flag};
@@ -132,6 +133,22 @@ pub(super) fn edit_of(
     Ok(Some(Edit::Users(command::acl_change(server, args)?)))
 }
 
+/// Returns whether this is a lone server at which an edit would change nothing. In a cluster, only the leader can tell.
+fn is_in_force(server: &Server, edit: &Edit) -> bool {
+    // The answer to ACL LOAD also updates the record of the ACL file.
+    if !server.process.is_alone() || matches!(edit, Edit::Users(Change::Load(_))) {
+        return false;
+    }
+    let (members, current) = (server.process.members(), server.metadata.current());
+    let is_settled =
+        |it: &Arc<Server>| it.metadata.is_idle() && it.metadata.current().stamp == current.stamp;
+    let has_own = |it: &Server, name: &str| {
+        it.metadata.own_settings(&it.config).iter().any(|own| own == name)
+    };
+    let is_followed = |name: &str| !members.iter().any(|it| has_own(it, name));
+    members.iter().all(is_settled) && current.has_result_of(edit, server.commands, is_followed)
+}
+
 /// Submits an edit, and replies when it holds on all members.
 pub(super) fn submit(
     server: &Server,
@@ -144,14 +161,15 @@ pub(super) fn submit(
         session.resign(server);
     }
     let client = &session.client;
-    let result = server.metadata.submit(edit.clone());
+    let submitted = (!is_in_force(server, &edit)).then(|| server.metadata.submit(edit.clone()));
     client.note_command(found.id);
     client.connection_state.note_work(true);
     let place = replies.borrow_mut().reserve(0, true);
     let (client, replies, stats) = (client.clone(), Rc::downgrade(replies), stats.clone());
     let coordinator = server.process.coordinator();
     spawn_local(async move {
-        let Ok(result) = result.await else { return client.kill() };
+        let result = if let Some(submitted) = submitted { submitted.await } else { Ok(Ok(0)) };
+        let Ok(result) = result else { return client.kill() };
         client.connection_state.note_work(false);
         coordinator.iter().for_each(|coordinator| undo.finish(coordinator, result.is_ok()));
         stats.executed(found.id, 1, 0, result.is_err().into());

@@ -3,11 +3,11 @@
 use super::colocation::AwareClients;
 use crate::cluster::metadata::{Edit, Edited, Metadata};
 use crate::cluster::now_ms;
-use crate::config::{PARAMS, Setting};
+use crate::config::{Config, PARAMS, Setting};
 use crate::feature::Feature;
 use crate::resp::Error;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64};
@@ -24,6 +24,8 @@ pub(crate) struct Submitted {
     pub(crate) edit: Edit,
     pub(crate) since_ms: u64,
     pub(crate) done: oneshot::Sender<Edited>,
+    /// See [`MetadataHandle::unanswered`].
+    _unanswered: Arc<()>,
 }
 
 /// What a server and its membership share. Outside a cluster it stays empty.
@@ -48,7 +50,12 @@ pub(crate) struct MetadataHandle {
     /// The names and values of a coordinator's flags for the whole cluster.
     pub(crate) flags: Mutex<Vec<(String, String)>>,
     pub(crate) aware_clients: AwareClients,
+    /// For each stored setting, by the index of its parameter: the value that the parameter had once it was applied. `None`
+    /// if the member has kept a value of its own.
+    pub(crate) adopted: Mutex<BTreeMap<usize, Option<String>>>,
     edits: Mutex<VecDeque<Submitted>>,
+    /// Each edit has a clone of this until it is answered.
+    unanswered: Arc<()>,
     /// Wakes the membership: there is an edit, or news for a heartbeat.
     pub(crate) news: Notify,
 }
@@ -149,13 +156,27 @@ impl MetadataHandle {
         let (done, result) = oneshot::channel();
         let mut edits = self.edits.lock();
         if edits.len() < EDITS_MAX {
-            edits.push_back(Submitted { edit, since_ms: now_ms(), done });
+            let _unanswered = self.unanswered.clone();
+            edits.push_back(Submitted { edit, since_ms: now_ms(), done, _unanswered });
             self.news.notify_one();
         } else {
             let text = "TRYAGAIN too many changes wait for the leader: nothing was changed";
             drop(done.send(Err(text.to_owned())));
         }
         result
+    }
+
+    /// Returns whether all edits of this member are answered.
+    pub(crate) fn is_idle(&self) -> bool {
+        Arc::strong_count(&self.unanswered) == 1
+    }
+
+    /// Returns the stored settings for which this member has another value, as after a CONFIG SET at one node.
+    pub(crate) fn own_settings(&self, config: &Config) -> Vec<String> {
+        let adopted = self.adopted.lock();
+        let all = adopted.iter().map(|(&index, value)| (&PARAMS[index], value));
+        let own = all.filter(|(param, value)| **value != Some(config.get(param)));
+        own.map(|(param, _)| param.name.to_owned()).collect()
     }
 
     pub(crate) fn take_submitted(&self) -> Option<Submitted> {

@@ -1,7 +1,9 @@
 //! Resource usage of the process, from `/proc` (zeros if that is missing), and the memory it may use.
 
+use parking_lot::Mutex;
 use std::fs;
 use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 /// Clock ticks per second in `/proc/self/stat`: 100 on every Linux that Rust supports.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -76,7 +78,8 @@ fn times_of(path: &str) -> [f64; 3] {
 
 /// Returns the total memory of the machine, in bytes.
 pub(crate) fn total_memory() -> u64 {
-    meminfo("MemTotal:")
+    static BYTES: LazyLock<u64> = LazyLock::new(|| meminfo("MemTotal:"));
+    *BYTES
 }
 
 /// Returns the default memory limit of a node in bytes, with an explanation.
@@ -123,6 +126,15 @@ pub(crate) fn allocator() -> (u64, u64, u64) {
     }
     let read = |value: tikv_jemalloc_ctl::Result<usize>| value.unwrap_or(0) as u64;
     (read(stats::allocated::read()), read(stats::active::read()), read(stats::resident::read()))
+}
+
+/// Returns [`allocator`] as of the last 100 ms, as Redis does in INFO. To refresh it takes ten times as long as the rest
+/// of `INFO memory`.
+pub(crate) fn recent_allocator() -> (u64, u64, u64) {
+    static LAST: Mutex<Option<(Instant, (u64, u64, u64))>> = Mutex::new(None);
+    let mut last = LAST.lock();
+    last.take_if(|(at, _)| at.elapsed() > Duration::from_millis(100));
+    last.get_or_insert_with(|| (Instant::now(), allocator())).1
 }
 
 /// Returns the full statistics of the allocator.

@@ -1,7 +1,8 @@
 //! Reports keys and their changes to the readers of the journal, in order, while their shard is locked.
 //!
 //! A removal is reported at once. Any other change stays open until the command has ended or explained it. If a value
-//! was changed in place, the explanation is reported; otherwise, and if there is none, the value.
+//! was changed in place, the explanation is reported; otherwise, and if there is none, the value. A large value that
+//! comes from another key is reported as *carried* to the readers that have that key.
 
 pub(super) mod feed;
 pub(super) mod horizon;
@@ -45,6 +46,16 @@ impl<'a> ChangedKey<'a> {
     }
 }
 
+/// A key that has got the value and the deadline of another.
+#[derive(Clone, Copy)]
+pub(crate) struct Carried<'a> {
+    pub(crate) source: ChangedKey<'a>,
+    pub(crate) target: ChangedKey<'a>,
+    pub(crate) view: &'a Outline<'a>,
+    /// Otherwise, the removal of the source is reported next.
+    pub(crate) keeps_source: bool,
+}
+
 /// A reader of the journal, as the store sees it.
 pub(crate) trait Recorder: Send + Sync {
     /// Records a key. Returns how long its writer should pause, so that the reader can catch up.
@@ -67,6 +78,13 @@ pub(crate) trait Recorder: Send + Sync {
 
     /// Records that a key was used, with its counter if the policy has one. Such a record may be dropped.
     fn used(&self, _key: ChangedKey<'_>, _frequency: Option<u8>) {}
+
+    /// Returns whether it takes [`Recorder::carried`] in place of a value.
+    fn takes_carried(&self) -> bool {
+        false
+    }
+
+    fn carried(&self, _carried: Carried<'_>) {}
 
     /// Records that a database, or each one, is flushed.
     fn flush(&self, db: Option<u8>);
@@ -99,6 +117,8 @@ pub(super) struct Tap {
     pub(super) filling: DbSet,
     /// The position of the walk; `None` at its end.
     pub(super) cursor: Option<u32>,
+    /// The hash of a key whose change the reader must not get now, since that change is part of a [`Carried`].
+    pub(super) muted: Option<u64>,
 }
 
 /// Returns the slot of a key, and its position in a walk through its shard.
@@ -115,7 +135,9 @@ impl Tap {
     pub(super) fn covers(&self, hasher: &KeyHasher, hash: u64, db: u8, key: &[u8]) -> bool {
         let (slot, position) = place(hasher, hash, key);
         let is_behind = self.cursor.is_none_or(|cursor| position < cursor);
-        self.slots.has(slot) && (is_behind || self.filling >> db & 1 == 0)
+        self.slots.has(slot)
+            && (is_behind || self.filling >> db & 1 == 0)
+            && self.muted != Some(hash)
     }
 }
 

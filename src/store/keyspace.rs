@@ -1,6 +1,7 @@
 //! The shards that one command or transaction has locked, and the operations that handlers use.
 
 mod atomic;
+mod carrying;
 mod cold;
 mod compress;
 mod copies;

@@ -51,7 +51,13 @@ fn parcels(cx: &mut Cx) {
     cx.errors("ERR Bad data format", &["LARDER PUT b x", &format!("LARDER PUT b \"{parcel}9\"")]);
     cx.error("LARDER FETCH a 9 FIELD", "ERR syntax error");
     cx.int("LLEN b", 2);
-    cx.int("DEL a b", 2);
+    cx.int("LARDER COMPUTE a LLEN a", 2);
+    cx.int("ZADD z 1 x 2 y", 2);
+    let both = cx.get("LARDER COMPUTE z ZRANGESTORE b z 0 0");
+    cx.check(both.items()[0].int() == 1 && both.items()[1].items()[0].text() == "zset", "COMPUTE", &both);
+    cx.errors("ERR syntax error", &["LARDER COMPUTE a LLEN b", "LARDER COMPUTE a DEL a"]);
+    cx.int("LLEN b", 2);
+    cx.int("DEL a b z", 3);
 }
 
 /// `cluster::atomic` tests it between members.

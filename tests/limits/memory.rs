@@ -325,6 +325,8 @@ fn tracked_keys_leave_no_memory_in_use() {
         reader
     };
     let (_other, mut reader) = (track(), track());
+    // The figures of the allocator are refreshed every 100 ms.
+    std::thread::sleep(std::time::Duration::from_millis(150));
     let before = field(&mut conn, "allocator_allocated");
     for batch in 0..64 {
         reader.send_raw(&with_keys("MGET", batch));

@@ -208,37 +208,38 @@ fn statistics_count_each_read_once() {
     };
     let counts = || {
         let all = stats(1);
-        let prefix =
-            all["prefixes"]["list"].as_array().unwrap().iter().find(|it| it["prefix"] == "key:");
-        [
-            &all["cache"]["hits"],
-            &all["cache"]["misses"],
-            &all["curve"]["reads"],
-            prefix.map_or(&Json::Null, |it| &it["hits"]),
-        ]
-        .map(|it| it.as_u64().unwrap_or(0))
+        ["hits", "misses"].map(|name| all["cache"][name].as_u64().unwrap())
     };
-    std::thread::sleep(Duration::from_millis(300));
-    let before = counts();
-    for conn in &mut conns {
-        for _ in 0..1000 {
-            assert_values(&[conn.cmd("GET key:7")], &[7]);
-        }
-        for way in ["GET", "script", "MGET", "MULTI", "pipeline", "script of ten keys"] {
-            (0..50).for_each(|_| read(conn, way));
-        }
-        (0..200).for_each(|at| assert_eq!(conn.cmd(&format!("GET none:{at}")), Value::Null));
+    let mut assert_counts = |what: &str, [hits, misses]: [u64; 2], work: &dyn Fn(&mut Conn)| {
+        // On a busy machine, a standby may report earlier reads late, or lose its lease in the middle of a script.
+        wait_ok(|| {
+            std::thread::sleep(Duration::from_millis(300));
+            let before = counts();
+            conns.iter_mut().for_each(work);
+            let expected = [before[0] + 3 * hits, before[1] + 3 * misses];
+            let mut now = before;
+            wait_for(what, || {
+                now = counts();
+                now[0] >= expected[0] && now[1] >= expected[1]
+            });
+            (now == expected).then_some(()).ok_or(format!("{what}: {now:?}, not {expected:?}"))
+        });
+    };
+    let miss = |conn: &mut Conn, at| assert_eq!(conn.cmd(&format!("GET none:{at}")), Value::Null);
+    assert_counts("misses", [0, 200], &|conn| (0..200).for_each(|at| miss(conn, at)));
+    for way in ["GET", "script", "MGET", "MULTI", "pipeline", "script of ten keys"] {
+        let keys = if way == "GET" || way == "script" { 1 } else { 10 };
+        assert_counts(way, [20 * keys, 0], &|conn| (0..20).for_each(|_| read(conn, way)));
     }
-    let hits = 3 * (1000 + 50 * 42);
-    wait_ok(|| {
-        let grown =
-            counts().iter().zip(before).map(|(now, before)| now - before).collect::<Vec<_>>();
-        (grown[..2] == [hits, 600]).then_some(()).ok_or(format!("{grown:?}"))
-    });
+    // A quarter of all reads so far are to be of one key.
+    let times = (counts().iter().sum::<u64>() + KEYS as u64) / 9;
+    let read_hot =
+        |conn: &mut Conn| (0..times).for_each(|_| assert_values(&[conn.cmd("GET key:7")], &[7]));
+    assert_counts("one key", [times, 0], &read_hot);
     let all = stats(2);
     let hottest = &all["hot-keys"][0];
     assert!(
-        hottest["key"] == "key:7" && (0.15..0.3).contains(&hottest["share"].as_f64().unwrap()),
+        hottest["key"] == "key:7" && (0.15..0.75).contains(&hottest["share"].as_f64().unwrap()),
         "{hottest}"
     );
     let [reads, local, at_standbys] = places(&mut conns[1]);

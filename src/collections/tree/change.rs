@@ -32,6 +32,21 @@ pub(super) fn insert<L: Layout>(
     }
 }
 
+/// Lets `fill` append records to the last page. Returns their number, as `fill` does.
+pub(super) fn fill_last<K: Copy>(
+    children: &mut Children<K>,
+    fill: impl FnOnce(&mut Vec<u8>) -> usize,
+    heap: &mut usize,
+) -> usize {
+    let Some(Child { count, below, .. }) = children.last_mut() else { return 0 };
+    let added = match below {
+        Below::Node(below) => fill_last(below, fill, heap),
+        Below::Page(page) => page.edit(heap, fill),
+    };
+    *count += added;
+    added
+}
+
 /// Inserts a record into a page, or next to it if it is full.
 fn insert_in_page<L: Layout>(
     pages: &mut Children<L::Key>,

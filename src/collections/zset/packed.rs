@@ -30,6 +30,27 @@ pub(super) fn insert(bytes: &mut Vec<u8>, member: &[u8], score: f64) {
     record::insert(bytes, at, member, &Encoded::new(score));
 }
 
+/// Does the same, and begins the search at `last` if the new member is greater than the one there. Updates `last`, which is
+/// the offset of the last member, if that is known.
+pub(super) fn insert_after(
+    bytes: &mut Vec<u8>,
+    last: &mut Option<usize>,
+    member: &[u8],
+    score: f64,
+) {
+    let is_before = |other: &[u8], its: f64| record::compare((other, its), (member, score)).is_lt();
+    let is_greatest = last.is_some_and(|at| before(&bytes[at..], is_before).0 > 0);
+    let (end, at) =
+        (bytes.len(), if is_greatest { bytes.len() } else { before(bytes, is_before).1 });
+    record::insert(bytes, at, member, &Encoded::new(score));
+    *last = (at == end).then_some(at);
+}
+
+/// Returns the most bytes that a member takes with its score.
+pub(super) fn size_max(member: &[u8]) -> usize {
+    1 + size_of::<f64>() + crate::collections::pack::size_of(member.len())
+}
+
 /// Returns the number of leading members for which `is_before` returns true.
 pub(super) fn count_before(bytes: &[u8], is_before: impl FnMut(&[u8], f64) -> bool) -> usize {
     before(bytes, is_before).0

@@ -37,7 +37,11 @@ pub(crate) fn get(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let own = PARAMS.iter().filter(|param| is_own(cx.server, param));
+    // The node of a lone server answers for its coordinator too.
+    let coordinator = cx.server.own_coordinator().filter(|_| cx.session.is_local());
+    let owner =
+        |param: &Param| coordinator.filter(|_| !param.is_read_from_nodes()).unwrap_or(cx.server);
+    let own = PARAMS.iter().filter(|param| is_own(owner(param), param));
     let names = own.flat_map(|param| param.names().map(move |name| (name, param)));
     let (mut found, mut others) = (Vec::new(), names.enumerate().collect::<Vec<_>>());
     for pattern in args.from(2) {
@@ -49,7 +53,7 @@ pub(crate) fn get(
     reply.map(found.len());
     for (_, (name, param)) in found {
         reply.bulk(name.as_bytes());
-        reply.bulk(cx.server.value_in_force(param).as_bytes());
+        reply.bulk(owner(param).value_in_force(param).as_bytes());
     }
     Ok(())
 }

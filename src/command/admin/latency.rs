@@ -83,12 +83,13 @@ pub(crate) fn histogram(
     args: Args<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), Error> {
-    let mut all = cx.server.stats.commands();
-    all.retain(|command| command.latency.count() > 0);
     let is_asked = |name: &str, asked: &[u8]| {
-        let container = name.split_once('|').map_or(name, |(container, _)| container);
-        [name, container].iter().any(|name| name.as_bytes().eq_ignore_ascii_case(asked))
+        let (start, rest) = name.as_bytes().split_at_checked(asked.len()).unwrap_or((b"", b"-"));
+        matches!(rest, [] | [b'|', ..]) && start.eq_ignore_ascii_case(asked)
     };
+    let is_wanted = |name: &str| args.len() == 2 || args.from(2).any(|it| is_asked(name, it));
+    let mut all = cx.server.stats.commands_named(is_wanted);
+    all.retain(|command| command.latency.count() > 0);
     let shown: Vec<_> = match args.len() {
         2 => all.iter().collect(),
         _ => args

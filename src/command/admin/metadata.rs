@@ -159,6 +159,8 @@ pub(crate) fn config_set(
     let edit = edit_of(cx.server, &changes, &is_stored);
     changes.retain(|(param, _)| !(Setting::Requirepass.is(param) && is_stored(param)));
     reconfigure(cx.server, changes)?;
+    // The leader must learn of a node's own value, or it would skip the next edit that sets the stored value again.
+    cx.server.metadata.news.notify_one();
     reply.ok();
     // This is part of a transaction, which has reached the nodes, and cannot wait for the leader.
     drop(edit.map(|edit| cx.server.metadata.submit(edit)));

@@ -32,6 +32,7 @@ pub(in crate::command) fn mirror(
         }
         if steps > 0 {
             let reader = current.insert(Reader::new(store.clone(), SlotSet::all()));
+            reader.record_carried(true);
             (0..steps).take_while(|_| reader.fill(cx.now())).for_each(drop);
         }
     }

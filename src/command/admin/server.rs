@@ -102,10 +102,15 @@ pub(crate) fn info(
     }
     let is_restricted = !cx.session.user.permissions.read_all_keys();
     let is_of_nodes = sections.iter().any(|section| info::SECTIONS_OF_NODES.contains(section));
-    let is_for_client = cx.session.execution.in_script && cx.session.is_routed();
+    let in_script = cx.session.execution.in_script;
+    let is_for_client = cx.session.is_local() || in_script && cx.session.is_routed();
     let coordinator = cx.server.own_coordinator().filter(|_| is_for_client);
     let server = coordinator.unwrap_or(cx.server);
-    let text = info::render(server, cx.server, cx.keyspace, &sections);
+    let mut text = info::render(server, cx.server, cx.keyspace, &sections);
+    if coordinator.is_some() && !in_script && sections.contains(&"nodes") {
+        let line = info::own_node_line(cx.server, cx.keyspace, concealed_memory(cx));
+        info::add_nodes(&mut text, [line]);
+    }
     let is_exempt = has_exempt_database(cx);
     let text = if is_exempt { info::without_eviction(&text) } else { text };
     let text = match (is_restricted && is_of_nodes, cx.server.role) {
@@ -163,7 +168,8 @@ pub(crate) fn memory_stats(
     let real = [used, peak, allocated, active, resident, process::resident_bytes()];
     let [used, peak, allocated, active, resident, rss] =
         concealed_memory(cx).map_or(real, |it| [it; 6]);
-    let (startup, overhead, clients) = info::overhead(cx.server, cx.keyspace);
+    let (startup, overhead) = (cx.server.startup_bytes, cx.keyspace.overhead() as u64);
+    let clients = info::clients_memory(cx.server);
     let dataset = used.saturating_sub(overhead);
     let keys: u64 = cx.keyspace.databases().iter().map(|db| db.keys).sum();
     let ratio = |part: u64, whole: u64| if whole == 0 { 0.0 } else { part as f64 / whole as f64 };

@@ -76,6 +76,70 @@ fn a_walk_under_writes_misses_no_change_and_repeats_none() {
 }
 
 #[test]
+fn carried_values_reach_a_copy_and_its_own_reader() {
+    for seed in 0..12 {
+        let [mut from, mut to, mut last] =
+            [(); 3].map(|()| Node::new(Store::by_slot(0, Policy::NoEviction)));
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut readers = [&from, &to].map(|it| Reader::new(it.store.clone(), SlotSet::all()));
+        readers.iter().for_each(|it| it.record_carried(true));
+        let (mut replays, mut carried) = ([to.replay(), last.replay()], [0, 0]);
+        for step in 0..=3000 {
+            let [key, other] = [(); 2].map(|()| format!("k{}", random.u8(..12)));
+            let db = random.u8(..2);
+            from.run(&format!("SELECT {db}"));
+            let exists = from.run(&format!("EXISTS {key}")) == ":1";
+            from.run(&match random.u8(..16) {
+                // A value of over 4 KB waits as a clone.
+                0..3 => format!("SETRANGE {key} {} {step}", [9, 900, 9000][random.usize(..3)]),
+                3..6 if exists => format!("RENAME {key} {other}"),
+                6 | 7 if key != other => format!("COPY {key} {other} REPLACE"),
+                8 => format!("COPY {key} {other} DB {} REPLACE", 1 - db),
+                9 => format!("MOVE {key} {}", 1 - db),
+                10 => format!("PEXPIREAT {key} {}", 4_000_000_000_000_u64 + step),
+                11 => format!("DEL {key}"),
+                12 if step % 20 == 0 => "SWAPDB 0 1".to_owned(),
+                13 if step % 50 == 0 => "FLUSHDB".to_owned(),
+                _ => format!("APPEND {key} x"),
+            });
+            for (at, node) in [&to, &last].into_iter().enumerate() {
+                let mut is_filling = step % 9 == 0 && readers[at].fill(now_us() / 1000);
+                while is_filling && seed % 2 == 0 {
+                    is_filling = readers[at].fill(now_us() / 1000);
+                }
+                if step % 25 == 0 {
+                    let blocks = round(&mut readers[at]);
+                    carried[at] +=
+                        Records(&blocks).filter(|it| matches!(it, Ok(Record::Carry(..)))).count();
+                    assert_eq!(replays[at].apply(&node.server, &blocks), Ok(0));
+                }
+            }
+        }
+        assert!(carried.iter().all(|&count| count > 100), "{carried:?}");
+        for (db, key) in (0..2).flat_map(|db| (0..12).map(move |key| (db, key))) {
+            let lines =
+                [format!("SELECT {db}"), format!("GET k{key}"), format!("PEXPIRETIME k{key}")];
+            let all =
+                [&mut from, &mut to, &mut last].map(|it| lines.each_ref().map(|line| it.run(line)));
+            assert!(all[0] == all[1] && all[0] == all[2], "seed {seed}, {lines:?}");
+        }
+    }
+}
+
+#[test]
+fn a_value_that_is_carried_from_an_evicted_copy_replaces_the_old_one() {
+    let [mut from, mut to] = Node::pair();
+    ["SETRANGE source 900 v", "SET target old"].iter().for_each(|line| drop(from.run(line)));
+    let (mut reader, mut replay) = (from.filled_reader(), to.replay());
+    reader.record_carried(true);
+    replay.apply(&to.server, &round(&mut reader)).unwrap();
+    assert_eq!(to.run("DEL source"), ":1");
+    from.run("RENAME source target");
+    assert_eq!(replay.apply(&to.server, &round(&mut reader)), Ok(0));
+    assert_eq!(to.run("EXISTS source target"), ":0");
+}
+
+#[test]
 fn a_copy_outlives_its_deadline_until_the_journal_has_passed_it() {
     let [mut from, mut to] = Node::pair();
     for line in ["SET kept v EX 100", "SET gone v EX 100", "HSETEX hash EX 100 FIELDS 1 f v"] {

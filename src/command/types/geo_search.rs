@@ -296,11 +296,10 @@ fn search(
         query.reply(&found, reply);
         return Ok(());
     };
-    let mut kept = Zset::new();
-    for Found { member, score, distance, .. } in found {
-        let score = if query.keeps_distance { distance / query.unit } else { score };
-        kept.update(member, limits, |_| Some(score));
-    }
+    let scored = found.into_iter().map(|Found { member, score, distance, .. }| {
+        (member, if query.keeps_distance { distance / query.unit } else { score })
+    });
+    let kept = Zset::of(scored, limits);
     let event = if form == Form::SearchAndStore { "geosearchstore" } else { "georadiusstore" };
     store(cx, (target, event), kept, reply)
 }

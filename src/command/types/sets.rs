@@ -3,7 +3,7 @@
 use super::combine::{distinct_values, here};
 use super::elements::{Scan, check_repeated, distinct, random_count};
 use super::zset_algebra::{Source, only_in_first};
-use crate::collections::{Collection, Data, Set, SetRef};
+use crate::collections::{Collection, Data, Filling, Set, SetRef};
 use crate::command::options::{key, key_count, limit, positive, put_result};
 use crate::command::row::Context;
 use crate::command::types::together::read_together;
@@ -376,10 +376,8 @@ fn store(
 ) -> Result<(), Error> {
     let (target, most) = (args.at(1), intset_max(cx));
     let values = read_together(cx.keyspace, args.from(2))?;
-    let mut set = Set::new();
-    let mut add = |member: &[u8]| {
-        set.add(member, most);
-    };
+    let (mut set, mut filling) = (Set::new(), Filling::default());
+    let mut add = |member: &[u8]| _ = filling.add(&mut set, member, most);
     match algebra {
         // The new set itself finds duplicates, which saves a table of all members.
         Algebra::Union => {

@@ -329,10 +329,7 @@ fn keep(
     let (limits, target, keys) = (limits(cx), args.at(1), key_count(args, 2)?);
     let values = read_together(cx.keyspace, args.from(3).take(keys))?;
     let query = Query::parse(args, 2, algebra, &values)?;
-    let mut kept = Zset::new();
-    for (member, score) in query.compute(&values)? {
-        kept.update(member, limits, |_| Some(score));
-    }
+    let kept = Zset::of(query.compute(&values)?, limits);
     let event = match algebra {
         Algebra::Union => "zunionstore",
         Algebra::Intersection => "zinterstore",

@@ -193,12 +193,8 @@ pub(crate) fn zrangestore(
 ) -> Result<(), Error> {
     let query = Query::parse(args, 3, (None, None))?;
     let (limits, target) = (limits(cx), args.at(1));
-    let mut kept = Zset::new();
-    if let Some(zset) = cx.keyspace.read::<Zset>(args.at(2))? {
-        for (member, score) in zset.iter(query.ranks(zset)) {
-            kept.update(member, limits, |_| Some(score));
-        }
-    }
+    let source = cx.keyspace.read::<Zset>(args.at(2))?;
+    let kept = Zset::of(source.into_iter().flat_map(|it| it.iter(query.ranks(it))), limits);
     store(cx, (target, "zrangestore"), kept, reply)
 }
 

@@ -4,6 +4,7 @@
 mod documents;
 mod elements;
 mod job;
+mod members;
 mod nodes;
 mod sort;
 mod streams;

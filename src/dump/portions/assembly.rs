@@ -5,9 +5,9 @@ use super::{
     COMPACT, FIRST_EXTENSION, HASH, LIST, MORE, SET, STREAM, STRING, ZSET, ensure, streams,
 };
 use crate::collections::hash::{Entry, ListpackMax};
-use crate::collections::{End, Hash, List, Object, Set, Zset, zset};
+use crate::collections::{Filling, Hash, List, Object, Set, Zset, zset};
 use crate::dump::read::Reader;
-use crate::dump::{Limits, OwnedValue, Unreadable};
+use crate::dump::{Limits, OwnedValue, Unreadable, values};
 use crate::extensions::{Assembler, TYPES};
 use crate::store::AnyObject;
 
@@ -23,6 +23,7 @@ pub(crate) struct Assembly {
     /// The first byte of the latest portion.
     head: u8,
     value: Option<Partial>,
+    filling: Filling,
     failure: Option<Unreadable>,
 }
 
@@ -42,6 +43,7 @@ impl Assembly {
             portions: 0,
             head: 0,
             value: None,
+            filling: Filling::default(),
             failure: None,
         }
     }
@@ -97,23 +99,28 @@ impl Assembly {
         };
         // The size up to which the encoding is compact.
         let most = if head & COMPACT == 0 { 0 } else { usize::MAX };
+        let filling = &mut self.filling;
         match value {
             Partial::Str(pieces) => pieces.add(reader.rest)?,
             Partial::Extension(assembler) => {
                 assembler.add(reader.rest).map_err(|_| Unreadable::Content)?
             }
-            Partial::Object(Object::List(list)) => each(reader, |reader| {
-                list.push(End::Right, [&*reader.string()?]);
-                Ok(())
-            })?,
+            Partial::Object(Object::List(list)) => {
+                let next = || (!reader.rest.is_empty()).then(|| reader.string());
+                values::extend(list, std::iter::from_fn(next))?;
+            }
             Partial::Object(Object::Set(set)) => {
-                each(reader, |reader| ensure(set.add(&reader.string()?, most)))?;
+                each(reader, |reader| ensure(filling.add(set, &reader.string()?, most)))?;
             }
             Partial::Object(Object::Hash(hash)) => {
-                each(reader, |reader| add_field(hash, reader, most, self.shift_ms))?;
+                each(reader, |reader| add_field((hash, filling), reader, most, self.shift_ms))?;
             }
             Partial::Object(Object::Zset(zset)) => {
-                each(reader, |reader| add_member(zset, reader, most))?;
+                let limits = zset::Limits { entries: most, value: most };
+                each(reader, |reader| {
+                    let (member, score) = (reader.string()?, f64::from_le_bytes(reader.array()?));
+                    ensure(filling.score(zset, (&member, score), limits))
+                })?;
             }
             Partial::Object(Object::Stream(stream)) => {
                 streams::read(stream, reader, self.bytes_max)?;
@@ -156,7 +163,7 @@ fn each<'a>(
 }
 
 fn add_field(
-    hash: &mut Hash,
+    (hash, filling): (&mut Hash, &mut Filling),
     reader: &mut Reader<'_>,
     most: usize,
     shift_ms: i64,
@@ -168,17 +175,7 @@ fn add_field(
         _ => return Err(Unreadable::Content),
     };
     let entry = Entry { field: &field, value: &value, expires_at };
-    ensure(hash.set(entry, 0, ListpackMax { entries: most, value: most }))
-}
-
-fn add_member(zset: &mut Zset, reader: &mut Reader<'_>, most: usize) -> Result<(), Unreadable> {
-    let (member, score) = (reader.string()?, f64::from_le_bytes(reader.array()?));
-    let mut is_new = false;
-    zset.update(&member, zset::Limits { entries: most, value: most }, |old| {
-        is_new = old.is_none();
-        Some(score)
-    });
-    ensure(is_new && !score.is_nan())
+    ensure(filling.set(hash, entry, ListpackMax { entries: most, value: most }))
 }
 
 /// Adds milliseconds to the deadline of a field.

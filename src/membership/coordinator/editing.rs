@@ -3,15 +3,15 @@
 
 use super::Driver;
 use crate::cluster::LEASE_MS;
-use crate::cluster::metadata::{Edit, EditId, Edited, Metadata};
+use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, Patch};
 use crate::cluster::migration::colocation::Stage;
 use crate::cluster::migration::colocation::planner::{Plan, Planner, Reason, Setback, Situation};
 use crate::cluster::status::machines::Register;
 use crate::cluster::{Grant, Heartbeat, NodeId, TICK_MS, now_ms};
 use crate::config::Setting;
-use crate::feature::{LEVEL, LEVEL_MIN};
+use crate::feature::{Feature, LEVEL, LEVEL_MIN};
 use crate::membership::metadata::ballot::{Ballot, Refusal, Step};
-use crate::membership::metadata::edits::edited;
+use crate::membership::metadata::edits::{RECEIPTS_MAX, edited};
 use crate::membership::metadata::replica::{EDIT_MS, Taken};
 use crate::membership::metadata::roll::Spread;
 use crate::membership::network::connections::Connections;
@@ -29,6 +29,11 @@ pub(super) struct Editor {
     /// The durable state, and since when grants carry it.
     pub(super) metadata: Metadata,
     since_ms: u64,
+    /// The last change of `metadata`.
+    patch: Option<Patch>,
+    /// The latest edits that would have changed nothing, and so have no receipt. A late repetition of one must not undo
+    /// the edits since.
+    skipped: VecDeque<EditId>,
     /// Before this time, grants of an earlier leader may hold, and members may not have been heard.
     from_ms: u64,
     /// Edits with their senders and times of arrival.
@@ -114,10 +119,16 @@ impl<N: Connections> Driver<N> {
     pub(super) fn offer(&self, id: NodeId, grant: &Grant) -> Offer {
         let Some(decides) = &self.decides else { return Offer::default() };
         let (metadata, stamp) = (&decides.editor.metadata, decides.editor.metadata.stamp);
-        let held = match id == self.cluster.id {
-            true => self.server.metadata.current().stamp,
-            false => self.network.holding(id).unwrap_or_default().stamp,
+        let (held, takes_patches) = match id == self.cluster.id {
+            // A clone costs less than a patch.
+            true => (self.server.metadata.current().stamp, false),
+            false => {
+                let holding = self.network.holding(id).unwrap_or_default();
+                (holding.stamp, holding.supports >= Feature::MetadataPatches.level())
+            }
         };
+        let fits = |patch: &&Patch| takes_patches && held != stamp && patch.base == held;
+        let patch = decides.editor.patch.as_ref().filter(fits).cloned();
         // Operators ask coordinators.
         let advice = (grant.lease_ms == 0).then(|| self.advice(stamp.level)).flatten();
         let waits = if grant.lease_ms == 0 {
@@ -134,7 +145,8 @@ impl<N: Connections> Driver<N> {
         let register = is_told.then(|| Register::clone(&self.cluster.register.lock()));
         Offer {
             stamp,
-            metadata: (held != stamp).then(|| metadata.clone()),
+            metadata: (held != stamp && patch.is_none()).then(|| metadata.clone()),
+            patch,
             advice,
             waits,
             register,
@@ -326,10 +338,18 @@ impl<N: Connections> Driver<N> {
             None => editor.queue.front().map(|it| (it.0, it.1, it.2.clone()))?,
         };
         let current = &editor.metadata;
-        let is_made = current
-            .receipts
-            .iter()
-            .any(|it| it.id.sender == id.sender && it.id.number >= id.number);
+        let mut answered = current.receipts.iter().map(|it| &it.id).chain(&editor.skipped);
+        let mut is_made = answered.any(|it| it.sender == id.sender && it.number >= id.number);
+        // Without a grant of its own, this leader may have a successor with other metadata.
+        if !is_made
+            && self.server.metadata.is_granted()
+            && current.has_result_of(&edit, self.server.commands, |name| self.roll.follows(name))
+        {
+            editor.skipped.retain(|it| it.sender != id.sender);
+            editor.skipped.push_front(id);
+            editor.skipped.truncate(RECEIPTS_MAX);
+            is_made = true;
+        }
         let mut next = match &editor.outvoted {
             Some((its, error)) if *its == id => Err(error.clone()),
             _ if is_made => Ok(None),
@@ -401,6 +421,7 @@ impl<N: Connections> Driver<N> {
             return self.answer_edit(current.member, current.id, Err(text));
         }
         if let Some(next) = current.next.take() {
+            editor.patch = Some(next.patch_since(&editor.metadata));
             (editor.metadata, editor.since_ms) = (next, now_ms());
         }
         editor.current = Some(current);

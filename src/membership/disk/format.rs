@@ -28,12 +28,22 @@ pub(crate) fn encode<T: Serialize>(content: &T) -> serde_json::Result<Vec<u8>> {
 
 /// Reads a file if it exists. `help` is the advice if it is damaged.
 pub(crate) fn read<T: DeserializeOwned>(path: &Path, help: &str) -> Result<Option<T>> {
+    read_with(path, help, |bytes| serde_json::from_slice(bytes))
+}
+
+/// Does the same for a file that may have more than one JSON value.
+pub(super) fn read_with<T>(
+    path: &Path,
+    help: &str,
+    decode: impl FnOnce(&[u8]) -> serde_json::Result<T>,
+) -> Result<Option<T>> {
     let bytes = match crate::filesystem::deferred::read(path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error).with_context(|| path.display().to_string()),
     };
-    if let Ok(Version { format }) = serde_json::from_slice(&bytes)
+    if let Ok(Version { format }) =
+        Version::deserialize(&mut serde_json::Deserializer::from_slice(&bytes))
         && format > FORMAT
     {
         bail!(
@@ -42,6 +52,5 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path, help: &str) -> Result<Optio
             path.display()
         );
     }
-    let content = serde_json::from_slice(&bytes);
-    content.map(Some).with_context(|| format!("{} is damaged: {help}", path.display()))
+    decode(&bytes).map(Some).with_context(|| format!("{} is damaged: {help}", path.display()))
 }

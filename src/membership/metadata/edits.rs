@@ -9,12 +9,12 @@ use crate::search::add_definition;
 use crate::slot::overlap;
 use crate::stats::unix_us;
 
-/// Maximum size of the text of all users. Each change sends it to all members.
-const USERS_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of the text of all users. A member that starts gets that text in one message.
+const USERS_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of the value of a setting.
 const VALUE_BYTES_MAX: usize = 16 << 10;
 /// Number of senders whose last edit is remembered.
-const RECEIPTS_MAX: usize = 64;
+pub(crate) const RECEIPTS_MAX: usize = 64;
 
 /// Returns the metadata after an edit, or `None` if it has no effect. `blockers` are the addresses of members that may
 /// not support this release's feature level.
@@ -51,7 +51,7 @@ pub(crate) fn edited(
         }
         Edit::Upgrade(level) => next.stamp.level = level,
         Edit::Seed(_) if current.users.is_some() => return Ok(None),
-        Edit::Seed(text) => set_users(&mut next, &text)?,
+        Edit::Seed(text) => _ = change_users(&mut next, &Change::Load(text))?,
         Edit::Users(change) => removed = change_users(&mut next, &change)?,
         Edit::Set(values) => {
             let mut uses: Vec<_> = roll.exempt_uses().collect();
@@ -112,24 +112,19 @@ pub(crate) fn edited(
 
 /// Returns how many users the change has deleted.
 fn change_users(metadata: &mut Metadata, change: &Change) -> Result<u64, String> {
-    let changed = change.apply(&metadata.users_text(), crate::command::entries());
-    let (text, deleted) = changed.map_err(|error| error.text().into_owned())?;
-    if !text.is_empty() || metadata.users.is_some() {
-        set_users(metadata, &text)?;
-    }
-    Ok(deleted)
-}
-
-fn set_users(metadata: &mut Metadata, text: &str) -> Result<(), String> {
-    if text.len() > USERS_BYTES_MAX {
+    let mut users = metadata.users.clone().unwrap_or_default();
+    let changed = change.apply(&mut users, crate::command::entries());
+    let deleted = changed.map_err(|error| error.text().into_owned())?;
+    if users.bytes() > USERS_BYTES_MAX {
         let most = format_size(USERS_BYTES_MAX as u64);
         return Err(format!(
             "ERR the rules of all users of a cluster may take {most}: nothing was changed"
         ));
     }
-    metadata.users = Some(text.lines().map(str::to_owned).collect());
-    metadata.stamp.is_leased = true;
-    Ok(())
+    if !users.is_empty() || metadata.users.is_some() {
+        (metadata.users, metadata.stamp.is_leased) = (Some(users), true);
+    }
+    Ok(deleted)
 }
 
 /// Checks what the client's coordinator cannot know about a value.

@@ -1,6 +1,6 @@
 //! A member's side: applies the metadata that grants bring, keeps a copy, and sends the edits of its clients.
 
-use crate::acl::{Change, DEFAULT, parse_line};
+use crate::acl::{Change, DEFAULT, Lines, parse_line};
 use crate::cluster::metadata::{Edit, EditId, Edited, Metadata, StoredSetting};
 use crate::cluster::migration::colocation::{Survey, Vote};
 use crate::cluster::{Grant, LEASE_MS, Table, now_ms};
@@ -57,7 +57,7 @@ pub(crate) struct Replica {
     server: Arc<Server>,
     /// The parameters that settings can override, with their values at the start.
     own_values: Vec<(&'static Param, String)>,
-    own_users: String,
+    own_users: Lines,
     /// Whether they have been compared with those of the cluster.
     is_compared: bool,
     /// Such a node has the files of its coordinator.
@@ -68,7 +68,7 @@ pub(crate) struct Replica {
     sending: Option<(Submitted, u64)>,
     id: EditId,
     /// What [`Replica::has_news`] has last seen.
-    told: (Option<(u64, Vote)>, bool),
+    told: (Option<(u64, Vote)>, bool, Option<Vec<String>>),
 }
 
 impl Replica {
@@ -76,7 +76,7 @@ impl Replica {
     pub(crate) fn new(server: Arc<Server>) -> Self {
         let params = PARAMS.iter().filter(|it| it.may_be_stored() && is_own_parameter(&server, it));
         let own_values = params.map(|param| (param, server.config.get(param))).collect();
-        let own_users = server.users.text();
+        let own_users = server.users.lines.lock().clone();
         let is_seeded = own_users.is_empty() || server.role == Role::Node;
         let sender = u64::from_str_radix(&server.run_id[..16], 16).unwrap_or_default();
         let id = EditId { sender, number: 0 };
@@ -89,7 +89,7 @@ impl Replica {
             is_seeded,
             sending: None,
             id,
-            told: (None, false),
+            told: (None, false, None),
         }
     }
 
@@ -143,6 +143,7 @@ impl Replica {
                 .as_ref()
                 .map(|it| it.budget.exempt())
                 .filter(|&it| it > 0),
+            own_settings: self.own_settings(),
             vote: self.vote(),
             survey,
             unreachable: self
@@ -157,17 +158,28 @@ impl Replica {
         }
     }
 
+    /// See [`Holding::own_settings`]. At a separate node, CONFIG SET is usual, and the leader might hear of it too late.
+    fn own_settings(&self) -> Option<Vec<String>> {
+        let server = &self.server;
+        server.process.is_server().then(|| server.metadata.own_settings(&server.config))
+    }
+
     /// Returns the vote of this process on a proposal in the metadata.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.server.metadata.current().proposal.as_ref().and_then(colocation::vote)
     }
 
-    /// Returns whether a heartbeat is due, since the member has another vote, or its first cluster-aware client.
+    /// Returns whether a heartbeat is due, since the member has another vote, its first cluster-aware client, or other
+    /// settings of its own.
     pub(crate) fn has_news(&mut self, vote: Option<Vote>) -> bool {
         let shared = &self.server.metadata;
         let vote = vote.map(|vote| (shared.current().stamp.version, vote));
-        let state = (vote, shared.aware_clients.are_there());
-        std::mem::replace(&mut self.told, state) != state
+        let state = (
+            vote,
+            shared.aware_clients.are_there(),
+            self.own_settings().filter(|it| !it.is_empty()),
+        );
+        std::mem::replace(&mut self.told, state) != self.told
     }
 
     /// Handles the metadata of a grant, before anything else of it.
@@ -188,7 +200,8 @@ impl Replica {
         }
         let is_new = offer.stamp != current.stamp;
         if is_new {
-            let Some(next) = offer.metadata.clone().map(Arc::new) else { return Taken::Refused };
+            let next = offer.metadata.clone().or_else(|| current.patched(offer.patch.clone()?));
+            let Some(next) = next.map(Arc::new) else { return Taken::Refused };
             if let Err(error) = self.apply(next.clone()) {
                 tracing::error!(
                     "stopping, as the metadata of the cluster cannot be applied: {error}"
@@ -221,7 +234,7 @@ impl Replica {
             self.compare_users();
         }
         if !self.is_seeded && self.sending.is_none() {
-            drop(shared.submit(Edit::Seed(self.own_users.clone())));
+            drop(shared.submit(Edit::Seed(self.own_users.text())));
         }
         shared.renew(grant.sent_ms + LEASE_MS);
         if is_new { Taken::New } else { Taken::Same }
@@ -250,8 +263,8 @@ impl Replica {
         if precedence.is_some_and(|it| !it.user_changes(&in_force).is_empty()) {
             return;
         }
-        let [own, in_force] =
-            [&self.own_users, &in_force].map(|text| text.lines().collect::<BTreeSet<_>>());
+        let own = self.own_users.text();
+        let [own, in_force] = [&own, &in_force].map(|text| text.lines().collect::<BTreeSet<_>>());
         if own.is_empty() || own == in_force || self.is_node_of_up {
             return;
         }
@@ -273,10 +286,10 @@ impl Replica {
 
     /// Returns whether this is a node whose own files turn `default` off.
     fn stays_closed(&self) -> bool {
-        let mut own = self.own_users.lines().flat_map(parse_line);
+        let own = self.own_users.get(DEFAULT).and_then(|line| parse_line(line).ok());
         self.server.role == Role::Node
             && !self.is_node_of_up
-            && own.any(|(name, rules)| name == DEFAULT && !rules.is_on)
+            && own.is_some_and(|(_, rules)| !rules.is_on)
     }
 
     fn apply(&mut self, next: Arc<Metadata>) -> Result<()> {
@@ -288,11 +301,11 @@ impl Replica {
         if next.users != last.users {
             if last.users.is_none() {
                 // A reload may have changed them since the start.
-                self.own_users = self.server.users.text();
+                self.own_users = self.server.users.lines.lock().clone();
             }
             if self.server.process.is_alone() {
                 // Its files have become the stored users. A `default` that is removed from these must not come back.
-                self.own_users.clear();
+                self.own_users = Lines::default();
             }
             self.apply_users(&next, next.stamp.restores != last.stamp.restores)?;
         }
@@ -316,22 +329,20 @@ impl Replica {
     }
 
     fn apply_users(&self, next: &Metadata, is_restored: bool) -> Result<()> {
-        let (server, mut text) = (&self.server, next.users_text());
-        let is_default = |line: &&str| line.starts_with("user default ");
-        if !text.lines().any(|line| is_default(&line)) {
+        let (server, mut users) = (&self.server, next.users.clone().unwrap_or_default());
+        if users.get(DEFAULT).is_none() {
             // Like `requirepass`, it holds until the cluster defines `default`.
-            text.extend(self.own_users.lines().find(is_default));
-        } else if self.stays_closed() && has_open_default(&text) {
+            users.set(DEFAULT, self.own_users.get(DEFAULT));
+        } else if self.stays_closed() && users.get(DEFAULT).is_some_and(has_open_default) {
             tracing::warn!(
                 "the cluster's user default needs no password, but stays off here, as this node is configured"
             );
             let off = Change::set(DEFAULT, [&b"off"[..]].into_iter(), false, None);
-            text =
-                off.apply(&text, server.commands).map_err(|error| anyhow!("{}", error.text()))?.0;
+            off.apply(&mut users, server.commands).map_err(|error| anyhow!("{}", error.text()))?;
         }
-        let before = server.users.text();
-        server.install_users(&text).map_err(|error| anyhow!("{}", error.text()))?;
-        if (is_restored || server.metadata.is_in_doubt()) && server.users.text() != before {
+        let installed = server.install_lines(users.clone());
+        let before = installed.map_err(|error| anyhow!("{}", error.text()))?;
+        if (is_restored || server.metadata.is_in_doubt()) && users != before {
             // They may have logged in by rules that had already been replaced.
             for client in server.clients.all() {
                 if !client.is_inner() && !client.connection_state.is_coordinator() {
@@ -352,7 +363,15 @@ impl Replica {
         for (param, own) in rules.into_iter().chain(others) {
             let setting = next.settings.get(param.name);
             let is_kept = keeps_maxmemory && param.index == Setting::Maxmemory as usize;
-            if is_kept || setting == last.settings.get(param.name) {
+            if setting == last.settings.get(param.name) {
+                continue;
+            }
+            let note = |adopted: Option<String>| match setting {
+                Some(_) => _ = shared.adopted.lock().insert(param.index, adopted),
+                None => _ = shared.adopted.lock().remove(&param.index),
+            };
+            if is_kept {
+                note(None);
                 continue;
             }
             // The stored rule of an earlier flag must not cancel this node's newer flag while files load.
@@ -364,9 +383,11 @@ impl Replica {
             let prevailing =
                 precedence.zip(setting).and_then(|(own, it)| own.setting(param, &it.value));
             let (name, value) = (param.name, setting.map_or(own, |setting| &setting.value));
-            let value = prevailing.as_ref().or(both.as_ref()).unwrap_or(value);
-            let before = config.get(param);
-            match adopt_setting(&self.server, param, value) {
+            let of_own = prevailing.as_ref().or(both.as_ref());
+            let (value, before) = (of_own.unwrap_or(value), config.get(param));
+            let adopted = adopt_setting(&self.server, param, value);
+            note((of_own.is_none() && adopted.is_ok()).then(|| config.get(param)));
+            match adopted {
                 Ok(()) if config.get(param) == before => {}
                 Ok(()) => {
                     tracing::info!(name, value, before, "a stored setting has taken effect")

@@ -135,6 +135,12 @@ impl Roll {
             .any(|(_, one)| one.is_connected && one.holding.supports >= LEVEL)
     }
 
+    /// Returns whether all processes run with the stored value of a setting.
+    pub(crate) fn follows(&self, name: &str) -> bool {
+        let lacks_name = |own: &[String]| own.iter().all(|it| it != name);
+        self.0.values().all(|one| one.holding.own_settings.as_deref().is_some_and(lacks_name))
+    }
+
     /// Returns the memory of the exempt keys of each connected node that has any.
     pub(crate) fn exempt_uses(&self) -> impl Iterator<Item = ExemptUse> {
         self.0.values().filter(|one| one.is_connected).filter_map(|Process { holding, .. }| {

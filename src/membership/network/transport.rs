@@ -42,8 +42,8 @@ const REPLICATION: NonZeroUsize = NonZeroUsize::new(5).unwrap();
 const IDLE: Duration = Duration::from_secs(20);
 /// Timeout for an answer. Later ones are useless.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum size of a request: a snapshot of the slot table, between voters.
-const REQUEST_MAX: u64 = 10 << 20;
+/// Maximum size of a message. The largest have the slot table and all users, or a patch that replaces all users.
+const MESSAGE_MAX: u64 = 20 << 20;
 /// Maximum number of connections per member.
 const OF_ONE_MAX: u32 = 8;
 /// Timeout for establishing a connection.
@@ -145,7 +145,9 @@ fn behaviour(pair: &Keypair, kind: Kind) -> Behaviour {
         .with_agent_version(kind.to_string());
     let limits = ConnectionLimits::default().with_max_established_per_peer(Some(OF_ONE_MAX));
     let rpc = request_response::Config::default().with_request_timeout(ANSWER_TIMEOUT);
-    let codec = cbor::codec::Codec::default().set_request_size_maximum(REQUEST_MAX);
+    let codec = cbor::codec::Codec::default()
+        .set_request_size_maximum(MESSAGE_MAX)
+        .set_response_size_maximum(MESSAGE_MAX);
     Behaviour {
         kad: kad::Behaviour::with_config(peer, store, config),
         identify: identify::Behaviour::new(identify),

@@ -1,7 +1,7 @@
 //! Applies the users of a server to its clients: logins, refusals, and changes that concern open connections.
 
 use super::denials::Refusal;
-use crate::acl::{Change, Denial, Digest, Rules};
+use crate::acl::{Change, Denial, Digest, Lines, Rules};
 use crate::config::Setting;
 use crate::resp::{Args, Error};
 use crate::state::{Client, Server, Topic, Tracking, User};
@@ -58,17 +58,27 @@ impl Server {
 
     /// Changes the users of this server alone. Returns how many were deleted.
     pub(crate) fn change_users(&self, change: &Change) -> Result<u64, Error> {
-        let _changing = self.users.changing.lock();
-        let (text, deleted) = change.apply(&self.users.text(), self.commands)?;
-        if self.users.replace(&text)? {
-            self.review_clients();
-        }
-        Ok(deleted)
+        self.edit_users(|users| change.apply(users, self.commands))
     }
 
-    /// Replaces its users by stored ones. Afterwards, no request is admitted under the old rules.
+    /// Replaces its users by those of a stored text. Afterwards, no request is admitted under the old rules.
     pub(crate) fn install_users(&self, text: &str) -> Result<(), Error> {
-        self.change_users(&Change::Load(text.to_owned())).map(drop)
+        self.install_lines(Lines::parse(text.lines())?).map(drop)
+    }
+
+    /// Does the same with stored lines. Returns the earlier ones.
+    pub(crate) fn install_lines(&self, lines: Lines) -> Result<Lines, Error> {
+        self.edit_users(|users| Ok(std::mem::replace(users, lines)))
+    }
+
+    fn edit_users<T>(&self, edit: impl FnOnce(&mut Lines) -> Result<T, Error>) -> Result<T, Error> {
+        let mut lines = self.users.lines.lock();
+        let mut next = lines.clone();
+        let result = edit(&mut next)?;
+        if self.users.replace(&mut lines, next)? {
+            self.review_clients();
+        }
+        Ok(result)
     }
 
     /// Closes the connections of deleted users, and those that would receive what their users may no longer see.

@@ -3,7 +3,7 @@
 //! A user's rules never change: a new [`User`] replaces it, and the old one loses its shortcuts. So the next request of
 //! each session takes the slow path, where the session finds the new one. Requests pay nothing else for that.
 
-use crate::acl::{self, DEFAULT, Denial, Permissions, Rules};
+use crate::acl::{self, DEFAULT, Denial, Difference, Lines, Permissions, Rules};
 use crate::resp::{Args, Error};
 use crate::spec::Entry;
 use parking_lot::{Mutex, RwLock};
@@ -139,8 +139,8 @@ pub(crate) struct Users {
     pub(crate) system: Arc<User>,
     /// The users that scripts have come with, by [`User::limits`].
     carried: Mutex<HashMap<Vec<u8>, Arc<User>>>,
-    /// Held while the users are changed or saved.
-    pub(crate) changing: Mutex<()>,
+    /// The defined users. Locked while they are changed or saved.
+    pub(crate) lines: Mutex<Lines>,
 }
 
 impl Users {
@@ -152,7 +152,7 @@ impl Users {
             anonymous: Arc::new(User { is_authenticated: false, ..anonymous }),
             system: Arc::new(User::unlimited(commands)),
             carried: Mutex::default(),
-            changing: Mutex::default(),
+            lines: Mutex::default(),
         }
     }
 
@@ -194,27 +194,30 @@ impl Users {
         self.find(&user.name).filter(|now| now.serial == user.serial)
     }
 
-    /// Replaces all users, or none. Returns whether any has been changed or deleted. Needs [`Users::changing`].
-    pub(crate) fn replace(&self, text: &str) -> Result<bool, Error> {
-        let mut lines = BTreeMap::from([(DEFAULT.to_vec(), None)]);
-        lines.extend(acl::by_name(text)?.into_iter().map(|(name, line)| (name, Some(line))));
-        let (mut before, mut after) = (self.named.read().clone(), BTreeMap::new());
-        for (name, line) in lines {
-            let known = before.get(&name);
-            if known.is_some_and(|known| known.line.as_deref() == line) {
-                after.extend(before.remove_entry(&name));
-                continue;
+    /// Makes all changes from `lines`, which is [`Users::lines`], to `next`, or none. Returns whether any user has been changed
+    /// or deleted.
+    pub(crate) fn replace(&self, lines: &mut Lines, next: Lines) -> Result<bool, Error> {
+        let define = |Difference { name, after, .. }| {
+            let earlier = self.named.read().get(name).cloned();
+            let exists = after.is_some() || name == DEFAULT;
+            let definition = exists.then(|| Definition::new(after, earlier.as_deref()));
+            Ok((name, definition.transpose()?))
+        };
+        let changes: Vec<_> = next.since(lines).map(define).collect::<Result<_, Error>>()?;
+        let (mut named, mut has_replaced) = (self.named.write(), false);
+        for (name, definition) in changes {
+            let before = match definition {
+                Some(definition) => named.insert(name.to_vec(), Arc::new(definition)),
+                None => named.remove(name),
+            };
+            has_replaced |= before.is_some();
+            if let Some(user) = before.as_ref().and_then(|before| before.user.get()) {
+                user.is_outdated.store(true, Relaxed);
+                user.shortcuts.iter().for_each(|word| word.store(0, Relaxed));
             }
-            let definition = Definition::new(line, known.map(Arc::as_ref))?;
-            after.insert(name, Arc::new(definition));
         }
-        let mut named = self.named.write();
-        *named = after;
-        for user in before.values().filter_map(|definition| definition.user.get()) {
-            user.is_outdated.store(true, Relaxed);
-            user.shortcuts.iter().for_each(|word| word.store(0, Relaxed));
-        }
-        Ok(!before.is_empty())
+        *lines = next;
+        Ok(has_replaced)
     }
 
     /// Returns the user that a coordinator has sent with a script.

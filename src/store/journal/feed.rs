@@ -32,7 +32,7 @@ impl Feed {
         let slots = Arc::new(slots);
         for index in 0..SHARDS {
             let (recorder, slots) = (recorder.clone(), slots.clone());
-            let tap = Tap { recorder, slots, filling: DbSet::MAX, cursor: Some(0) };
+            let tap = Tap { recorder, slots, filling: DbSet::MAX, cursor: Some(0), muted: None };
             store.lock(index).followers.journal.taps.push(tap);
         }
         Feed { store, recorder, unfinished: crate::store::ALL, turn: 0 }

@@ -1,12 +1,13 @@
-//! Moves values to another key or database, and swaps databases.
+//! Moves and copies values to another key or database, and swaps databases.
 
 use super::{Access, Bound, Keyspace};
-use crate::store::Error;
 use crate::store::content::{Content, Input};
 use crate::store::entry::Taken;
 use crate::store::meta::Meta;
 use crate::store::shard::{Event, Fetch};
 use crate::store::usage::Key;
+use crate::store::{AnyObject, Error, Expiry, Form, Leaves, ValueRef};
+use bytes::Bytes;
 
 impl Keyspace<'_> {
     /// Moves a value to another key, overwriting what that holds. Returns whether the first key exists. The memory
@@ -27,7 +28,8 @@ impl Keyspace<'_> {
         self.carry(key, db, key)
     }
 
-    fn carry(&mut self, from: &[u8], db: u8, to: &[u8]) -> Result<bool, Error> {
+    /// Moves the value of a key in the selected database to a key in any database.
+    pub(crate) fn carry(&mut self, from: &[u8], db: u8, to: &[u8]) -> Result<bool, Error> {
         let (store, hash, home, now) = self.prepare(to);
         let (budget, crowded) = (&store.budget, store.pool.is_crowded());
         if crowded {
@@ -70,7 +72,10 @@ impl Keyspace<'_> {
                 return Err(Error::ShardFull);
             }
         }
-        let Some((taken, expires_at)) = self.take_entry(from) else { return Ok(false) };
+        let places = ((home, from, from_hash), (db, to, hash));
+        let takers = self.takers(places.0, places.1);
+        let taken = self.without(&takers, from_hash, |it| it.take_entry(from));
+        let Some((taken, expires_at)) = taken else { return Ok(false) };
         match taken {
             Taken::Str { value, slack, form } => {
                 let shard = self.shard(hash);
@@ -100,6 +105,51 @@ impl Keyspace<'_> {
             self.note_uses(to, None, frequency);
             self.db = home;
         }
+        self.report_carried(&takers, places, false);
+        Ok(true)
+    }
+
+    /// Copies the value and the deadline of a key in the selected database to a key in any database. `form_of` gives the form
+    /// of a string's copy. Returns whether the first key exists.
+    ///
+    /// # Errors
+    /// There is no room for the copy.
+    pub(crate) fn copy(
+        &mut self,
+        (from, access): (&[u8], Access),
+        (db, to): (u8, &[u8]),
+        form_of: impl FnOnce(&[u8], Form) -> Form,
+    ) -> Result<bool, Error> {
+        enum Copy {
+            Str(Bytes, Form),
+            Object(AnyObject),
+        }
+        let ((_, from_hash, home, _), (_, hash, ..)) = (self.prepare(from), self.prepare(to));
+        let Some(view) = self.view(from, access) else { return Ok(false) };
+        let copy = match view.value {
+            ValueRef::Str(string) => {
+                let form = form_of(&string, view.form);
+                Copy::Str(view.copy(string), form)
+            }
+            ValueRef::Collection(collection) => Copy::Object(collection.to_object().into()),
+            ValueRef::Extension(extension) => Copy::Object(extension.into()),
+        };
+        let form = if let Copy::Str(_, form) = copy { Some(form) } else { None };
+        let (bytes, expires_at) = (view.charged + to.len(), view.expires_at);
+        self.db = db;
+        let room = self.make_room_for(to, Leaves::of(form, expires_at.is_some()), bytes);
+        let put = room.and_then(|()| match copy {
+            Copy::Str(value, form) => {
+                self.put_as(to, (&value).into(), expires_at.map_or(Expiry::Never, Expiry::At), form)
+            }
+            Copy::Object(object) => self.put_any(to, object, expires_at.unwrap_or(0)),
+        });
+        self.db = home;
+        put?;
+        // Only now, since the source may have been evicted for its copy.
+        let places = ((home, from, from_hash), (db, to, hash));
+        let takers = self.takers(places.0, places.1);
+        self.report_carried(&takers, places, true);
         Ok(true)
     }
 

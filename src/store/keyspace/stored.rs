@@ -107,6 +107,13 @@ impl Keyspace<'_> {
         self.outline(key, Access::Measure).map(Stored::of)
     }
 
+    /// Does the same, but decompresses the value, or reads it from disk.
+    pub(crate) fn thaw(&mut self, key: &[u8]) -> Option<Stored> {
+        let view = self.view(key, Access::Measure)?;
+        let expires_at = view.expires_at.unwrap_or(0);
+        Some(Stored { value: Owned::of(view.value, view.form), expires_at })
+    }
+
     /// Removes a key, and returns its value.
     pub(crate) fn take_out(&mut self, key: &[u8]) -> Option<Stored> {
         let (taken, (_, hash, ..)) = (self.take_entry(key), self.prepare(key));

@@ -71,7 +71,7 @@ impl Restorer<'_> {
                 }
                 self.arriving = Some((db, name, metadata, assembly));
             }
-            (Record::Portion { .. }, _) | (_, Some(_)) => bail!(Damaged),
+            (Record::Portion { .. } | Record::Carry(..), _) | (_, Some(_)) => bail!(Damaged),
             (Record::String(key, metadata, text), _) => {
                 self.store(key, metadata, ValueRef::Str(text.into()))?
             }

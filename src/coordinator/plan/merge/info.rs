@@ -1,7 +1,7 @@
 //! INFO of a coordinator: its own sections, with the sums over the nodes, and a line for each node.
 
 use super::ListedNode;
-use crate::inspect::info::{TO_CONCEAL, concealed, human};
+use crate::inspect::info::{self, NODE_FIGURES, TO_CONCEAL, concealed, human};
 use crate::resp::raw::{is_busy, text};
 use crate::resp::{Output, Proto, Reply};
 use crate::server::failure::NodeReply;
@@ -91,20 +91,13 @@ pub(super) fn merge(
     }
     let mut merged = own_sections(own, &nodes);
     if sections.contains(&"nodes") {
-        if !merged.is_empty() {
-            merged.push_str("\r\n");
-        }
-        merged.push_str("# Nodes\r\n");
-        for (number, ListedNode { addr, .. }) in all.iter().enumerate() {
-            let fields = nodes.iter().find(|(known, _)| *known == addr).map(|(_, fields)| fields);
-            let line = match fields {
-                Some(fields) => node_line(fields),
-                // It responds, but a script prevents it from sending its INFO.
-                None if busy.contains(&addr) => "state=up".to_owned(),
-                None => "state=down".to_owned(),
-            };
-            merged.push_str(&format!("node{number}:addr={addr},{line}\r\n"));
-        }
+        let line = |addr: &String| match nodes.iter().find(|(known, _)| *known == addr) {
+            Some((_, fields)) => node_line(fields),
+            // It responds, but a script prevents it from sending its INFO.
+            None if busy.contains(&addr) => "state=up".to_owned(),
+            None => "state=down".to_owned(),
+        };
+        info::add_nodes(&mut merged, all.iter().map(|it| (it.addr.as_str(), line(&it.addr))));
     }
     let mut output = Output::default();
     Reply::new(&mut output, proto).verbatim(&merged);
@@ -117,19 +110,7 @@ fn node_line(fields: &Fields) -> String {
     let keys: u64 = keyspaces(fields).map(|(_, [keys, ..])| keys).sum();
     let has_lease = fields.get("larder_cluster_serving").is_none_or(|serving| serving != "0");
     let state = if has_lease { "up" } else { "no-lease" };
-    format!(
-        "state={state},keys={keys},memory={},maxmemory={},hits={},misses={},evictions={},expirations={},ops_per_sec={},\
-         p50_us={},p99_us={}",
-        get("used_memory"),
-        get("maxmemory"),
-        get("keyspace_hits"),
-        get("keyspace_misses"),
-        get("evicted_keys"),
-        get("expired_keys"),
-        get("instantaneous_ops_per_sec"),
-        get("latency_p50_us"),
-        get("latency_p99_us"),
-    )
+    info::node_line(state, keys, NODE_FIGURES.map(|(_, name)| get(name)))
 }
 
 /// Returns the number of each database with its `keys`, `expires`, `avg_ttl` and `subexpiry`. A missing one is 0.

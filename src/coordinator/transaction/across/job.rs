@@ -2,7 +2,7 @@
 
 use super::nodes::{Fetched, Nodes, unexpected};
 use crate::cluster::slot_of;
-use crate::command::{Across, Found, Group, Scratch, flag, lookup};
+use crate::command::{Across, Found, Group, Scratch, lookup};
 use crate::config::{self, Param, Setting};
 use crate::coordinator::plan::gather::MERGED_HERE_MAX;
 use crate::coordinator::transaction::attempt::{Halt, SCRATCH, When};
@@ -22,6 +22,9 @@ const ENCODINGS: [&[u8]; 6] = [
     b"hll-sparse-max-bytes",
 ];
 
+/// A job with more commands gets a store of its own, whose tables are freed afterwards.
+const REUSING_MAX: usize = 1024;
+
 /// Removes the keys of a request.
 fn clear(scratch: &Scratch, args: Args<'_>) {
     let Ok(found) = lookup(args) else { return };
@@ -38,15 +41,6 @@ pub(super) fn without_keys(proto: Proto, args: Args<'_>) -> Bytes {
         clear(scratch, args);
         reply
     })
-}
-
-/// Returns the key in which a command stores its result. Of several options that name one, the last counts.
-fn destination<'a>((found, args): (Found, Args<'a>)) -> Option<&'a [u8]> {
-    let row = found.row;
-    let written =
-        row.keys.ranges.iter().zip(row.touches).filter(|(_, touch)| !touch.flags.contains(&"RO"));
-    let last = written.flat_map(|(&range, _)| row.keys.positions_in(range, args)).max();
-    last.filter(|_| row.has(flag::WRITE)).map(|at| args.at(at))
 }
 
 struct Job {
@@ -83,11 +77,29 @@ impl Job {
         }
         let (found, args) = (self.request.0, self.request.1.args());
         let reply = scratch.execute(0, self.proto, args);
-        let Some(key) = destination((found, args)) else { return Ok((reply, None)) };
+        let Some(key) = found.row.destination(args) else { return Ok((reply, None)) };
         let bytes_max = self.bulk_max.to_string();
         let fetch = ArgsBuf::build(&[b"LARDER", b"FETCH", key, bytes_max.as_bytes(), b"VALUE"]);
         Ok((reply, Fetched::parse(&scratch.execute(0, self.proto, fetch.args()))?))
     }
+
+    /// Does the same in the store of this thread, since a new one takes longer than most jobs.
+    fn run_here(&self) -> Result<(Bytes, Option<Fetched>), Error> {
+        if self.values.len() > REUSING_MAX {
+            return self.run(&mut Scratch::default());
+        }
+        SCRATCH.with_borrow_mut(|scratch| {
+            let done = self.run(scratch);
+            self.values.iter().for_each(|value| clear(scratch, value.args()));
+            clear(scratch, self.request.1.args());
+            done
+        })
+    }
+}
+
+/// Returns the command that puts a fetched value into the store of a job.
+pub(super) fn put(key: &[u8], parcel: &[u8]) -> ArgsBuf {
+    ArgsBuf::build(&[b"LARDER", b"PUT", key, parcel])
 }
 
 /// Returns the strings in an array or a map.
@@ -121,8 +133,7 @@ pub(super) async fn execute(
     request @ (found, args): (Found, Args<'_>),
     values: Vec<ArgsBuf>,
 ) -> Result<Bytes, Halt> {
-    let target = destination(request);
-    let encodings = match target {
+    let encodings = match found.row.destination(args) {
         Some(key) if !matches!(found.row.group, Group::Bitmap | Group::Generic) => {
             encodings(nodes, key).await?
         }
@@ -131,19 +142,24 @@ pub(super) async fn execute(
     let (proto, bulk_max) = (nodes.proto, nodes.setting(Setting::ProtoMaxBulkLen));
     let job = Job { values, request: (found, args.to_owned()), proto, bulk_max, encodings };
     let (reply, result) = if job.is_small() {
-        SCRATCH.with_borrow_mut(|scratch| {
-            let done = job.run(scratch);
-            job.values.iter().for_each(|value| clear(scratch, value.args()));
-            clear(scratch, args);
-            done
-        })?
+        job.run_here()?
     } else {
-        let done = spawn_blocking(move || job.run(&mut Scratch::default())).await;
+        let done = spawn_blocking(move || job.run_here()).await;
         done.map_err(|_| Error::new("ERR the reply can't be computed"))??
     };
+    store(nodes, request, reply, result).await
+}
+
+/// Writes the result of a command to its destination, if it has one and has not failed. Returns the reply.
+pub(super) async fn store(
+    nodes: &mut Nodes<'_>,
+    (found, args): (Found, Args<'_>),
+    reply: Bytes,
+    result: Option<Fetched>,
+) -> Result<Bytes, Halt> {
     // Of the other strategies, only SORT stores a result.
     let event = if let Across::Store { event } = found.across { event } else { "l:sortstore" };
-    match (target.filter(|_| !reply.starts_with(b"-")), result) {
+    match (found.row.destination(args).filter(|_| !reply.starts_with(b"-")), result) {
         (Some(key), Some(value)) => nodes.put(key, value, event).await?,
         (Some(key), None) => nodes.write(&[b"UNLINK", key], "").await?,
         (None, _) => {}

@@ -18,7 +18,7 @@ pub(super) type Wanted<'a> = (&'a [u8], &'a str, Option<&'a [u8]>);
 /// The reply to LARDER FETCH for a key that exists.
 pub(super) struct Fetched {
     kind: Bytes,
-    bytes: u64,
+    pub(super) bytes: u64,
     pub(super) content: Option<Bytes>,
 }
 
@@ -75,6 +75,13 @@ impl<'t> Nodes<'t> {
     pub(super) async fn send(&mut self, args: Args<'_>) -> Result<(), Halt> {
         let mode = self.mode("");
         self.attempt.send(args, mode, When::Now).await.map(drop)
+    }
+
+    /// Does the same with LARDER COMPUTE for a key. The reply is in RESP2.
+    pub(super) async fn compute(&mut self, key: &[u8], command: &[&[u8]]) -> Result<(), Halt> {
+        let request = ArgsBuf::build(&[&[&b"LARDER"[..], b"COMPUTE", key][..], command].concat());
+        let mode = Mode { proto: Proto::Resp2, ..self.mode("") };
+        self.attempt.send(request.args(), mode, When::Now).await.map(drop)
     }
 
     /// Executes a command, and waits for its reply.

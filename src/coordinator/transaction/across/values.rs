@@ -1,14 +1,19 @@
-//! Commands that need whole values.
+//! Commands that compute a result from values, or move a value. A large value stays at its node if the command may need only
+//! a part of it.
 
-use super::job;
-use super::nodes::Nodes;
-use crate::command::{Across, Found, copy_options};
+use super::nodes::{BATCH, Fetched, Nodes, unexpected};
+use super::{job, members};
+use crate::command::{Across, Action, Found, Group, copy_options};
 use crate::config::Setting;
 use crate::coordinator::transaction::attempt::Halt;
-use crate::resp::raw::encode_error;
-use crate::resp::{Args, ArgsBuf};
+use crate::feature::Feature;
+use crate::resp::Args;
+use crate::resp::raw::{elements, encode_error};
 use bytes::Bytes;
 use std::collections::BTreeSet;
+
+/// A value that takes more memory is large. To fetch a smaller one costs less than further round trips.
+const SMALL_BYTES_MAX: u64 = 16 << 10;
 
 /// Executes any command that reads some keys, and writes at most one.
 pub(super) async fn compute(
@@ -18,13 +23,55 @@ pub(super) async fn compute(
     let keys = found.row.keys;
     let read =
         keys.ranges.iter().zip(found.row.touches).filter(|(_, touch)| !touch.flags.contains(&"OW"));
-    let read: BTreeSet<_> =
-        read.flat_map(|(&range, _)| keys.positions_in(range, args)).map(|at| args.at(at)).collect();
-    let wanted: Vec<_> = read.iter().map(|&key| (key, "VALUE", None)).collect();
-    let parcels = read.into_iter().zip(nodes.gather(&wanted).await?);
-    let values = parcels
-        .filter_map(|(key, parcel)| Some(ArgsBuf::build(&[b"LARDER", b"PUT", key, &parcel?[..]])));
+    let positions = Vec::from_iter(read.flat_map(|(&range, _)| keys.positions_in(range, args)));
+    let read = BTreeSet::from_iter(positions.iter().map(|&at| args.at(at)));
+    let wanted = Vec::from_iter(read.iter().map(|&key| (key, "VALUE", None)));
+    // ZRANGESTORE, GEOSEARCHSTORE and the like.
+    let selects = read.len() == 1 && matches!(found.row.group, Group::SortedSet | Group::Geo);
+    let may_need_part = selects || matches!(found.action, Action::Intersect | Action::Subtract);
+    let parcels = if may_need_part
+        && nodes.attempt.router.server().metadata.supports(Feature::Computing)
+    {
+        let mut fetched = Vec::with_capacity(wanted.len());
+        for batch in wanted.chunks(BATCH) {
+            let some = nodes.fetch(batch, SMALL_BYTES_MAX).await?;
+            nodes.count(
+                some.iter().flatten().flat_map(|it| &it.content).map(|it| it.len() as u64).sum(),
+            )?;
+            fetched.extend(some);
+        }
+        if fetched.iter().flatten().any(|it| it.content.is_none()) {
+            return match selects {
+                true => select(nodes, request, wanted[0].0).await,
+                false => {
+                    let fetched = read.into_iter().zip(fetched).collect();
+                    members::combine(nodes, request, &positions, fetched).await
+                }
+            };
+        }
+        fetched.into_iter().map(|it| it?.content).collect()
+    } else {
+        nodes.gather(&wanted).await?
+    };
+    let values = read.into_iter().zip(parcels).filter_map(|(key, it)| Some(job::put(key, &it?)));
     job::execute(nodes, request, values.collect()).await
+}
+
+/// Executes a command at the node of its only source, and sends on only the result.
+async fn select(
+    nodes: &mut Nodes<'_>,
+    request @ (_, args): (Found, Args<'_>),
+    source: &[u8],
+) -> Result<Bytes, Halt> {
+    nodes.compute(source, &Vec::from_iter(args.from(0))).await?;
+    let both = nodes.attempt.replies().await?.pop().unwrap_or_default();
+    if both.starts_with(b"-") {
+        return Ok(both);
+    }
+    let parts = elements(&both).and_then(|all| <[_; 2]>::try_from(all).ok());
+    let [reply, result] = parts.ok_or_else(|| unexpected(&both))?.map(|it| both.slice(it));
+    nodes.count(result.len() as u64)?;
+    job::store(nodes, request, Bytes::copy_from_slice(&reply), Fetched::parse(&result)?).await
 }
 
 /// RENAME, RENAMENX and COPY, whose value is passed on without being decoded.
