@@ -128,6 +128,8 @@ pub(crate) enum Action {
     Fill,
     /// Its result has only members that all its sources have.
     Intersect,
+    /// Counts the members that all its sources have, up to a LIMIT.
+    CountCommon,
     /// Its result has only members of its first source.
     Subtract,
     /// Returns a value for another node.

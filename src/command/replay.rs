@@ -131,7 +131,10 @@ pub(super) fn apply(
             if matches!(scope, Scope::Slots(_)) {
                 receiver.evicted += std::mem::take(&mut keyspace.evicted);
             }
-            if applied == Applied::Refused {
+            let lacks = |key: Key<'_>| missing.contains(&(key.db, key.name.to_vec()));
+            if applied == Applied::Refused
+                || matches!(&record, Record::Carry(.., source) if lacks(source.key))
+            {
                 receiver.skip();
                 missing.insert((key.db, key.name.to_vec()));
             } else if !missing.is_empty() && record.replaces().is_some() {

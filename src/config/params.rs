@@ -154,7 +154,7 @@ table! {
     PipelineMax: row("Nodes behind a coordinator", ("pipeline-max", "NUMBER"), (Kind::Number { min: 1, max: 1_000_000 }, "1024"), (Scope::Coordinator, Access::RunTime),
         "Requests of one client that may be in flight at nodes\nFurther requests of that client stay unread meanwhile."),
     GatherMax: with(&[OfClients], row("Nodes behind a coordinator", ("gather-max", "SIZE"), (Kind::Size { min: 1 << 10, max: 1 << 30 }, "64mb"), (Scope::Coordinator, Access::RunTime),
-        "Largest size of the values that one command gathers from several nodes\nFor SINTER, ZUNIONSTORE, BITOP, PFCOUNT, SORT and similar commands: the coordinator fetches the values and computes the result. A command that needs more gets an error. Keys in one slot (with a {tag}) need no gathering.")),
+        "Largest size of the values that one command gathers from several nodes\nFor SINTER, ZUNIONSTORE, BITOP, PFCOUNT, SORT and similar commands: the coordinator fetches what it needs of the values and computes the result. A command that needs more gets an error. Keys in one slot (with a {tag}) need no gathering.")),
     ForgetNodeAfter: row("Cluster", ("forget-node-after", "SECONDS"), (Kind::Number { min: 0, max: 31_536_000 }, "900"), (Scope::Coordinator, Access::RunTime),
         "How many seconds to show a lost node as down\nIts slots move to other nodes in any case. It is forgotten earlier when it comes back, when another node takes its address, or when it was shut down. The leader's value counts for the whole cluster."),
     DrainTimeout: row("Cluster", ("drain-timeout", "SECONDS"), (Kind::Number { min: 0, max: 86_400 }, "0"), (Scope::Node, Access::RunTime),

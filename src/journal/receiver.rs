@@ -215,9 +215,10 @@ impl Receiver {
         let restored = keyspace.set_deadline(source.name, old);
         keyspace.db = key.db;
         if carried == Ok(false) {
-            // The source has been evicted here, so its value counts as evicted under the new name too.
+            // The source has been evicted here, so its value counts as evicted under the new name too, unless that is exempt.
             keyspace.remove(key.name);
-            return restored.is_ok();
+            let rules = self.store.budget.exemptions();
+            return restored.is_ok() && !rules.is_some_and(|it| it.names(key.db, key.name));
         }
         let Metadata { deadline, idle_s, frequency, .. } = metadata;
         let deadline = deadline.map(|at| shifted(at, self.shift_ms));

@@ -56,6 +56,8 @@ pub(crate) struct MetadataHandle {
     edits: Mutex<VecDeque<Submitted>>,
     /// Each edit has a clone of this until it is answered.
     unanswered: Arc<()>,
+    /// The last edit has failed, so the leader may still be storing it.
+    pub(crate) has_failed: AtomicBool,
     /// Wakes the membership: there is an edit, or news for a heartbeat.
     pub(crate) news: Notify,
 }
@@ -166,9 +168,12 @@ impl MetadataHandle {
         result
     }
 
-    /// Returns whether all edits of this member are answered.
+    /// Returns whether all edits of this member are known to be made.
     pub(crate) fn is_idle(&self) -> bool {
-        Arc::strong_count(&self.unanswered) == 1
+        let is_answered = Arc::strong_count(&self.unanswered) == 1;
+        // The count is read without an order, and `has_failed` is written before the count falls.
+        std::sync::atomic::fence(Acquire);
+        is_answered && !self.has_failed.load(Relaxed)
     }
 
     /// Returns the stored settings for which this member has another value, as after a CONFIG SET at one node.

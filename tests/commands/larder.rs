@@ -54,7 +54,11 @@ fn parcels(cx: &mut Cx) {
     cx.int("LARDER COMPUTE a LLEN a", 2);
     cx.int("ZADD z 1 x 2 y", 2);
     let both = cx.get("LARDER COMPUTE z ZRANGESTORE b z 0 0");
-    cx.check(both.items()[0].int() == 1 && both.items()[1].items()[0].text() == "zset", "COMPUTE", &both);
+    cx.check(
+        both.items()[0].int() == 1 && both.items()[1].items()[0].text() == "zset",
+        "COMPUTE",
+        &both,
+    );
     cx.errors("ERR syntax error", &["LARDER COMPUTE a LLEN b", "LARDER COMPUTE a DEL a"]);
     cx.int("LLEN b", 2);
     cx.int("DEL a b z", 3);

@@ -29,7 +29,10 @@ fn fill_sets(conn: &mut Conn) {
     fill(conn, "ZADD {b}zset", |at| format!("1e16 m{}", 2 * at));
     fill(conn, "GEOADD {a}geo", |at| format!("{} {} m{at}", at % 100, at / 200));
     fill(conn, "RPUSH {b}list", |at| at.to_string());
-    run_all(conn, "ZADD {b}zset -inf m4 1 more;ZADD {a}zset inf m4;SADD {c}few m2 m3 m4 m6 none");
+    run_all(
+        conn,
+        "ZADD {b}zset -inf m4 1 more;ZADD {a}zset inf m4 -0 zero;SADD {c}few m2 m3 m4 m6 none",
+    );
     run(conn, "ZADD {c}zfew -1e16 m2 0.3 m3 inf m4 0.1 m6 7 none");
 }
 
@@ -57,15 +60,15 @@ fn large_keys_stay_at_their_nodes() {
     let small = "SINTER {c}few {a}set;SINTER {a}set {b}set {c}few {a}set;SINTER {a}set {c}apart;SINTER {a}set {b}none;\
         SINTER {a}set {b}list;SINTER {b}none {a}zset;SINTER {a}set {b}zset;SINTERSTORE {c}out {b}set {c}few;\
         SINTERCARD 2 {a}set {b}set LIMIT 10;SINTERCARD 2 {a}set {c}apart LIMIT 1 LIMIT 10;SINTERCARD 2 {a}set {c}apart LIMIT 0;\
-        SINTERCARD 2 {a}set {b}set LIMIT -1;SINTERCARD 2 {a}set {b}set LIMIT 700;\
+        SINTERCARD 2 {a}set {b}set LIMIT -1;SINTERCARD 2 {a}set {b}set LIMIT 5000;ZINTERCARD 2 {a}zset {c}same;\
         SDIFF {c}few {a}set;SDIFF {c}few {b}set {b}none {c}apart;SDIFF {a}set {c}same;SDIFF {a}set {c}same {c}few;\
-        SDIFF {b}none {a}set;SDIFF {b}none {a}zset;SDIFF {c}few {b}set {c}few;SDIFFSTORE {c}out {c}few {b}set;\
+        SDIFF {b}none {a}set;SDIFF {b}none {a}zset;SDIFF {a}set {b}set {a}set;SDIFFSTORE {c}out {c}few {b}set;\
         ZINTER 2 {a}zset {c}zfew WITHSCORES;ZINTER 3 {b}zset {a}zset {c}zfew WITHSCORES;\
         ZINTER 4 {b}zset {a}set {c}zfew {a}zset WEIGHTS 1 2 3 4 AGGREGATE MIN WEIGHTS 0 0.1 0 3 WITHSCORES;\
         ZINTER 3 {a}zset {c}few {a}zset WEIGHTS 1 5 0.3 WITHSCORES;ZINTER 2 {a}zset {c}apart AGGREGATE COUNT WITHSCORES;\
         ZINTER 2 {a}zset {b}list WEIGHTS x;ZINTER 2 {a}zset {b}zset WEIGHTS 1;ZINTERCARD 2 {a}zset {b}set LIMIT 10;\
         ZINTERSTORE {c}out 3 {b}zset {a}zset {c}zfew WEIGHTS 1 0.5 1;ZINTERSTORE {c}out 2 {a}zset {b}none;\
-        ZDIFF 2 {c}zfew {b}zset WITHSCORES;ZDIFF 2 {c}few {b}zset WITHSCORES;ZDIFFSTORE {c}out 2 {a}zset {c}same;\
+        ZDIFF 2 {c}zfew {b}zset WITHSCORES;ZDIFF 2 {c}few {b}zset WITHSCORES;ZDIFFSTORE {c}out 2 {a}zset {c}same;ZDIFF 2 {a}zset {c}same WITHSCORES;\
         ZRANGESTORE {c}out {a}zset 5 200;ZRANGESTORE {c}out {a}zset +inf 3 BYSCORE REV LIMIT 0 4;\
         ZRANGESTORE {c}out {a}zset 9 1;ZRANGESTORE {c}out {a}zset x 1;ZRANGESTORE {c}out {b}list 0 1;\
         GEOSEARCHSTORE {c}out {a}geo FROMMEMBER m505 BYRADIUS 200 km STOREDIST;GEORADIUS {a}geo 5 5 200 km STORE {c}out;\
@@ -138,7 +141,10 @@ fn carried(conn: &mut Conn) -> Vec<Value> {
     let reads = "DBSIZE;ZRANGE {a}last 0 -1 WITHSCORES;LRANGE {a}list 0 -1;LRANGE {a}kept 0 -1;GET {a}old;TTL {a}old;EXPIRETIME {a}kept;\
         SELECT 2;DBSIZE;HLEN {a}hash;HGET {a}hash f7;SELECT 3;DBSIZE;GET {a}text;SELECT 0";
     let all = pipeline(conn, reads);
-    assert_eq!([&all[0], &all[5], &all[6], &all[9]].map(Value::int), [4, -1, 4_000_000_000, MEMBERS as i64]);
+    assert_eq!(
+        [&all[0], &all[5], &all[6], &all[9]].map(Value::int),
+        [4, -1, 4_000_000_000, MEMBERS as i64]
+    );
     all
 }
 
@@ -235,8 +241,11 @@ fn a_lone_server_stores_only_the_changes_of_ten_thousand_users() {
     let (site, flags) = (site_with_users(), "--dir data --aclfile users.acl");
     let mut server = site.alone(flags);
     change_users_and_settings(&site, &mut server.conn());
+    run(&mut server.conn(), "ACL SAVE");
     server.kill();
-    assert_users(&site.alone(flags));
+    let server = site.alone(flags);
+    assert_users(&server);
+    assert_eq!(server.conn().cmd("CONFIG GET slowlog-max-len").items()[1].text(), "77777");
 }
 
 #[test]

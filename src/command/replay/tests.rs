@@ -140,6 +140,19 @@ fn a_value_that_is_carried_from_an_evicted_copy_replaces_the_old_one() {
 }
 
 #[test]
+fn a_value_for_which_there_was_no_room_is_missing_under_its_new_name() {
+    let ([mut from, _], to) =
+        (Node::pair(), Node::new(Store::by_slot(1 << 20, Policy::NoEviction)));
+    let mut reader = from.filled_reader();
+    reader.record_carried(true);
+    ["SETRANGE source 2000000 v", "RENAME source target"]
+        .iter()
+        .for_each(|line| drop(from.run(line)));
+    let missing = to.replay().apply_after(&to.server, &round(&mut reader), Missing::new());
+    assert_eq!(missing, Ok(Missing::from([(0, b"target".to_vec())])));
+}
+
+#[test]
 fn a_copy_outlives_its_deadline_until_the_journal_has_passed_it() {
     let [mut from, mut to] = Node::pair();
     for line in ["SET kept v EX 100", "SET gone v EX 100", "HSETEX hash EX 100 FIELDS 1 f v"] {

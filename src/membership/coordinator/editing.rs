@@ -34,6 +34,8 @@ pub(super) struct Editor {
     /// The latest edits that would have changed nothing, and so have no receipt. A late repetition of one must not undo
     /// the edits since.
     skipped: VecDeque<EditId>,
+    /// The last edit could not be stored, but the file or the log may have it all the same.
+    has_failed: bool,
     /// Before this time, grants of an earlier leader may hold, and members may not have been heard.
     from_ms: u64,
     /// Edits with their senders and times of arrival.
@@ -342,6 +344,7 @@ impl<N: Connections> Driver<N> {
         let mut is_made = answered.any(|it| it.sender == id.sender && it.number >= id.number);
         // Without a grant of its own, this leader may have a successor with other metadata.
         if !is_made
+            && !editor.has_failed
             && self.server.metadata.is_granted()
             && current.has_result_of(&edit, self.server.commands, |name| self.roll.follows(name))
         {
@@ -412,6 +415,7 @@ impl<N: Connections> Driver<N> {
         let Some(decides) = &mut self.decides else { return };
         let editor = &mut decides.editor;
         let Some(mut current) = editor.current.take() else { return };
+        editor.has_failed = outcome.is_err();
         if let Err(error) = outcome {
             let text = format!("ERR the leader cannot store the change: {error}");
             if current.id == EditId::default() {

@@ -34,9 +34,9 @@ pub(super) fn read(path: &Path, help: &str) -> Result<Option<Metadata>> {
 }
 
 fn decode(mut bytes: &[u8]) -> serde_json::Result<Metadata> {
-    // After a power failure, a patch that was not synced, and so not confirmed, may be cut or end with zeros.
-    while let [rest @ .., 0] = bytes {
-        bytes = rest;
+    // After a power failure, a patch that was not synced, and so not confirmed, may be cut or have pages of zeros.
+    if let Some(zero) = memchr::memchr(0, bytes).filter(|&at| !bytes[at..].contains(&b'\n')) {
+        bytes = &bytes[..zero];
     }
     let mut reader = serde_json::Deserializer::from_slice(bytes);
     let mut metadata = Metadata::deserialize(&mut reader)?;
@@ -154,7 +154,7 @@ mod tests {
         [&first(LEVEL), &before, &after].into_iter().for_each(|it| file.write(it).unwrap());
         let text = std::fs::read_to_string(&path).unwrap();
         for len in text.rfind('\n').unwrap()..text.len() {
-            for tail in ["", "\0\0"] {
+            for tail in ["", "\0\0", "\0\0}}"] {
                 assert_eq!(decode([&text[..len], tail].concat().as_bytes()).unwrap(), before);
             }
         }

@@ -4,7 +4,7 @@ use super::roll::Roll;
 use crate::acl::Change;
 use crate::cluster::metadata::{Edit, EditId, Metadata, Receipt, StoredSetting};
 use crate::config::{ExemptUse, Setting, asks_for_log, find, format_size};
-use crate::feature::{LEVEL, LEVEL_MIN};
+use crate::feature::{Feature, LEVEL, LEVEL_MIN};
 use crate::search::add_definition;
 use crate::slot::overlap;
 use crate::stats::unix_us;
@@ -115,8 +115,11 @@ fn change_users(metadata: &mut Metadata, change: &Change) -> Result<u64, String>
     let mut users = metadata.users.clone().unwrap_or_default();
     let changed = change.apply(&mut users, crate::command::entries());
     let deleted = changed.map_err(|error| error.text().into_owned())?;
-    if users.bytes() > USERS_BYTES_MAX {
-        let most = format_size(USERS_BYTES_MAX as u64);
+    // A leader of release 0.4.0 would refuse every change of users that take over 1 MB.
+    let is_upgraded = metadata.stamp.level >= Feature::MetadataPatches.level();
+    let bytes_max = if is_upgraded { USERS_BYTES_MAX } else { 1 << 20 };
+    if users.bytes() > bytes_max {
+        let most = format_size(bytes_max as u64);
         return Err(format!(
             "ERR the rules of all users of a cluster may take {most}: nothing was changed"
         ));

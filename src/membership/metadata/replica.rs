@@ -427,6 +427,7 @@ impl Replica {
     /// Handles the result of an edit.
     pub(crate) fn answered(&mut self, id: EditId, result: Edited) {
         let Some((submitted, _)) = self.sending.take_if(|_| id == self.id) else { return };
+        self.server.metadata.has_failed.store(result.is_err(), Relaxed);
         if let (Ok(_), Edit::Users(Change::Load(users))) = (&result, submitted.edit) {
             let process = self.server.process.clone();
             drop(spawn_blocking(move || {

@@ -67,13 +67,18 @@ impl Job {
         // Only the nodes decide what has expired.
         scratch.now = 0;
         scratch.server.config.set_number_of(Setting::ProtoMaxBulkLen, self.bulk_max);
-        for (param, value) in &self.encodings {
-            scratch.server.config.set(param, value).ok();
-        }
+        // A source that became a listpack here would lose its scores of -0.
+        let entries = scratch.server.config.number_of(Setting::ZsetMaxListpackEntries);
+        scratch.server.config.set_number_of(Setting::ZsetMaxListpackEntries, 0);
         let mut replies =
             self.values.iter().map(|value| scratch.execute(0, self.proto, value.args()));
-        if let Some(error) = replies.find(|reply| reply.starts_with(b"-")) {
+        let error = replies.find(|reply| reply.starts_with(b"-"));
+        scratch.server.config.set_number_of(Setting::ZsetMaxListpackEntries, entries);
+        if let Some(error) = error {
             return Err(unexpected(&error));
+        }
+        for (param, value) in &self.encodings {
+            scratch.server.config.set(param, value).ok();
         }
         let (found, args) = (self.request.0, self.request.1.args());
         let reply = scratch.execute(0, self.proto, args);

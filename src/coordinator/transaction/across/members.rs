@@ -9,6 +9,7 @@ use crate::coordinator::transaction::attempt::Halt;
 use crate::resp::raw::{elements, int, text};
 use crate::resp::{Args, ArgsBuf, parse_int};
 use bytes::Bytes;
+use siphasher::sip128::SipHasher13;
 use std::collections::{BTreeMap, HashSet};
 
 /// A page has about so many bytes, and at most so many members. Other clients of a node are served between pages.
@@ -85,11 +86,12 @@ pub(super) async fn combine<'a>(
     fetched: BTreeMap<&'a [u8], Option<Fetched>>,
 ) -> Result<Bytes, Halt> {
     let (intersects, takes_zsets) =
-        (found.action == Action::Intersect, found.row.group != Group::Set);
+        (found.action != Action::Subtract, found.row.group != Group::Set);
     let fits = |it: &Fetched| it.is(Kind::Set) || takes_zsets && it.is(Kind::Zset);
     let first = args.at(positions[0]);
     let wrong = fetched.iter().find(|(_, value)| value.as_ref().is_some_and(|it| !fits(it)));
-    let is_empty = fetched.iter().any(|(&key, it)| it.is_none() && (intersects || key == first));
+    let is_empty = fetched.iter().any(|(&key, it)| it.is_none() && (intersects || key == first))
+        || !intersects && positions[1..].iter().any(|&at| args.at(at) == first);
     if wrong.is_some() || is_empty || job::without_keys(nodes.proto, args).starts_with(b"-") {
         // No member matters. The handler knows which error comes first.
         let string = wrong.map(|(key, _)| ArgsBuf::build(&[b"SET", key, b""]));
@@ -102,11 +104,13 @@ pub(super) async fn combine<'a>(
     let lens = BTreeMap::from_iter(sources.iter().map(|it| (it.key, it.len)));
     sources.sort_by_key(|it| it.len);
     let (options, mut words) = (positions[positions.len() - 1] + 1, Vec::from_iter(args.from(0)));
-    // The arguments are valid, so the last one is the number of the LIMIT that counts.
-    let limit = args.is(options, "LIMIT").then(|| parse_int(args.at(args.len() - 1))).flatten();
-    let limit = limit.filter(|&it| it > 0).map(i64::unsigned_abs);
-    let needed = if takes_zsets { &sources[..] } else { &sources[..1] };
-    let values = walk(nodes, &sources, needed, (true, limit)).await?;
+    if found.action == Action::CountCommon {
+        // The arguments are valid, so the last option is the LIMIT that counts.
+        let limit = args.from(options).last().and_then(parse_int).filter(|&it| it > 0);
+        return count(nodes, &sources, limit.map(i64::unsigned_abs)).await;
+    }
+    let values =
+        collect(nodes, &sources, if takes_zsets { sources.len() } else { 1 }, true).await?;
     // Scores are added up from the smallest source on, which the handler can tell no longer.
     let mut order = Vec::from_iter(0..positions.len());
     order.sort_by_key(|&number| lens[args.at(positions[number])]);
@@ -150,7 +154,7 @@ async fn subtract(
         it.key == first || it.value.content.is_none() && it.len * WHOLE_FACTOR >= len
     };
     let (asked, whole): (Vec<_>, Vec<_>) = sources.into_iter().partition(is_asked);
-    let mut values = walk(nodes, &asked, &asked[..1], (false, None)).await?;
+    let mut values = collect(nodes, &asked, 1, false).await?;
     let (small, large): (Vec<_>, Vec<_>) = whole.iter().partition(|it| it.value.content.is_some());
     // These keys have counted as read already.
     let parcels =
@@ -161,28 +165,34 @@ async fn subtract(
     job::execute(nodes, request, values).await
 }
 
-/// Finds the members of the first source that all others have, or that none has, until there are `limit`. Returns the
-/// commands that add these members to the `needed` sources, which are the first ones.
-async fn walk(
+/// Returns the reply to SINTERCARD or ZINTERCARD.
+async fn count(
     nodes: &mut Nodes<'_>,
     sources: &[Source<'_>],
-    needed: &[Source<'_>],
-    (must_have, limit): (bool, Option<u64>),
+    limit: Option<u64>,
+) -> Result<Bytes, Halt> {
+    // A scan may return a member twice. Hashes of 128 bits tell members apart, and take little memory.
+    let (hasher, mut seen) = (SipHasher13::new_with_keys(fastrand::u64(..), 0), HashSet::new());
+    let (mut walk, most) = (Walk::new(sources, true, limit), limit.unwrap_or(u64::MAX));
+    while (seen.len() as u64) < most
+        && let Some(page) = walk.next(nodes).await?
+    {
+        seen.extend(page.iter().map(|it| hasher.hash(&it.member).as_u128()));
+    }
+    Ok(format!(":{}\r\n", most.min(seen.len() as u64)).into())
+}
+
+/// Returns the commands that add the members of a [`Walk`] to the first `needed` sources.
+async fn collect(
+    nodes: &mut Nodes<'_>,
+    sources: &[Source<'_>],
+    needed: usize,
+    must_have: bool,
 ) -> Result<Vec<ArgsBuf>, Halt> {
-    let (first, mut values, mut distinct) = (&sources[0], Vec::new(), HashSet::new());
-    let count_max = (PAGE_BYTES * first.len / first.value.bytes.max(1)).clamp(1, PAGE_MAX);
-    let (mut cursor, mut count) = (0, limit.map_or(count_max, |limit| limit.max(PAGE_MIN)));
-    loop {
-        count = count.min(count_max);
-        let (mut page, next) = first.page(nodes, cursor, count).await?;
-        let bytes: usize = page.iter().map(|it| it.member.len() + size_of::<Bytes>()).sum();
-        for others in sources[1..].chunks((ASKED_BYTES / bytes.max(1)).clamp(1, BATCH)) {
-            if !page.is_empty() {
-                page = sift(nodes, page, others, must_have).await?;
-            }
-        }
+    let (mut walk, mut values) = (Walk::new(sources, must_have, None), Vec::new());
+    while let Some(page) = walk.next(nodes).await? {
         let mut zsets = 0;
-        for source in needed.iter().filter(|_| !page.is_empty()) {
+        for source in sources[..needed].iter().filter(|_| !page.is_empty()) {
             let score = (!source.is_set()).then_some(zsets);
             zsets += usize::from(score.is_some());
             let mut words: Vec<&[u8]> =
@@ -194,12 +204,41 @@ async fn walk(
             nodes.count(command.args().payload_len() as u64)?;
             values.push(command);
         }
-        // A scan may return a member twice.
-        distinct.extend(page.iter().filter(|_| limit.is_some()).map(|it| it.member.to_vec()));
-        if next == 0 || limit.is_some_and(|limit| distinct.len() as u64 >= limit) {
-            return Ok(values);
+    }
+    Ok(values)
+}
+
+/// Finds the members of the first source that all others have, or that none has.
+struct Walk<'a> {
+    sources: &'a [Source<'a>],
+    must_have: bool,
+    /// Where the next page begins, if there is one, and the number of its members.
+    cursor: Option<u64>,
+    count: u64,
+}
+
+impl<'a> Walk<'a> {
+    /// With a `limit`, the first pages are small.
+    fn new(sources: &'a [Source<'a>], must_have: bool, limit: Option<u64>) -> Self {
+        Walk { sources, must_have, cursor: Some(0), count: limit.unwrap_or(PAGE_MAX).max(PAGE_MIN) }
+    }
+
+    /// Returns the members that are left of the next page.
+    async fn next(&mut self, nodes: &mut Nodes<'_>) -> Result<Option<Vec<Candidate>>, Halt> {
+        let (Some(cursor), [first, others @ ..]) = (self.cursor, self.sources) else {
+            return Ok(None);
+        };
+        let count_max = (PAGE_BYTES * first.len / first.value.bytes.max(1)).clamp(1, PAGE_MAX);
+        let count = self.count.min(count_max);
+        let (mut page, next) = first.page(nodes, cursor, count).await?;
+        (self.cursor, self.count) = ((next != 0).then_some(next), count * GROWTH);
+        let bytes: usize = page.iter().map(|it| it.member.len() + size_of::<Bytes>()).sum();
+        for others in others.chunks((ASKED_BYTES / bytes.max(1)).clamp(1, BATCH)) {
+            if !page.is_empty() {
+                page = sift(nodes, page, others, self.must_have).await?;
+            }
         }
-        (cursor, count) = (next, count * GROWTH);
+        Ok(Some(page))
     }
 }
 

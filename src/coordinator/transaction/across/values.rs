@@ -28,7 +28,8 @@ pub(super) async fn compute(
     let wanted = Vec::from_iter(read.iter().map(|&key| (key, "VALUE", None)));
     // ZRANGESTORE, GEOSEARCHSTORE and the like.
     let selects = read.len() == 1 && matches!(found.row.group, Group::SortedSet | Group::Geo);
-    let may_need_part = selects || matches!(found.action, Action::Intersect | Action::Subtract);
+    let may_need_part = selects
+        || matches!(found.action, Action::Intersect | Action::CountCommon | Action::Subtract);
     let parcels = if may_need_part
         && nodes.attempt.router.server().metadata.supports(Feature::Computing)
     {
