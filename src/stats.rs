@@ -49,6 +49,13 @@ pub(crate) struct CommandStats {
     latency: OnceLock<Box<Histogram>>,
 }
 
+impl CommandStats {
+    /// Returns the histogram, unless the command has not been executed since the last reset.
+    fn used_latency(&self) -> Option<&Histogram> {
+        self.latency.get().filter(|_| self.calls.load(Relaxed) > 0).map(Box::as_ref)
+    }
+}
+
 /// The counters of one worker.
 pub(crate) struct WorkerStats {
     /// Bytes read from clients.
@@ -160,11 +167,11 @@ impl WorkerStats {
             counter.store(0, Relaxed);
         }
         for stats in &self.by_command {
+            if let Some(latency) = stats.used_latency() {
+                latency.reset();
+            }
             for counter in [&stats.calls, &stats.ns, &stats.rejected, &stats.failed] {
                 counter.store(0, Relaxed);
-            }
-            if let Some(latency) = stats.latency.get() {
-                latency.reset();
             }
         }
         self.errors.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -365,7 +372,7 @@ impl Stats {
     /// Returns the latencies of all commands together.
     pub(crate) fn latency(&self) -> Snapshot {
         let all = self.all().flat_map(|worker| &worker.by_command);
-        Snapshot::of(all.filter_map(|stats| stats.latency.get()).map(Box::as_ref))
+        Snapshot::of(all.filter_map(CommandStats::used_latency))
     }
 
     /// Returns the commands that were called or rejected.

@@ -98,15 +98,15 @@ def line(*words: object) -> bytes:
     return bytes(request(*(it if isinstance(it, bytes) else str(it) for it in words)))
 
 
-def drain(sock: socket.socket, requests: bytes) -> bytes:
-    """Sends requests, and returns their replies."""
-    sock.sendall(requests + LAST)
+def drain(sock: socket.socket, requests: bytes, last: bytes = LAST, end: bytes = END) -> bytes:
+    """Sends requests, and returns their replies. These are complete when the request `last` has got the reply `end`."""
+    sock.sendall(requests + last)
     got = bytearray()
-    while not got.endswith(END):
+    while not got.endswith(end):
         if not (chunk := sock.recv(1 << 20)):
             raise BenchError(f"the connection was closed after {requests[:80]!r}")
         got += chunk
-    return bytes(got[: -len(END)])
+    return bytes(got[: -len(end)])
 
 
 def requests(size: Size | None) -> Iterator[bytes]:

@@ -30,7 +30,8 @@ SENTINEL = ["SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "SENTINEL MASTERS", "SE
 
 def send(sock: socket.socket, requests: bytes) -> bytes:
     """Returns the replies to some requests, of which none may fail."""
-    replies = drain(sock, requests)
+    # A Sentinel has no ECHO.
+    replies = drain(sock, requests, request("PING"), b"+PONG\r\n")
     if error := ERROR.search(replies):
         raise BenchError(f"{requests[:80]!r}: {error[1].decode(errors='replace')}")
     return replies

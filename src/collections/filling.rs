@@ -2,7 +2,7 @@
 //! be compared with all earlier ones.
 
 use super::hash::{Entry, ListpackMax};
-use super::{Hash, Set, Zset, zset};
+use super::{End, Hash, Set, Zset, zset};
 use std::hash::BuildHasher;
 
 /// Ten times as many bits as a packed collection has names, at most.
@@ -15,11 +15,13 @@ pub(crate) struct Filling {
     len: usize,
     /// Where the last member of a packed sorted set begins, if that is known.
     last: Option<usize>,
+    /// The lowest and the highest score so far.
+    scores: (f64, f64),
 }
 
 impl Default for Filling {
     fn default() -> Self {
-        Filling { seen: [0; WORDS], len: 0, last: None }
+        Filling { seen: [0; WORDS], len: 0, last: None, scores: (f64::INFINITY, f64::NEG_INFINITY) }
     }
 }
 
@@ -63,9 +65,16 @@ impl Filling {
         if score.is_nan() {
             return false;
         }
-        let mut is_added = matches!(zset, Zset::Packed { .. })
-            && self.is_new(member)
-            && zset.add_new((member, score), (self.len, &mut self.last), limits);
+        let (lowest, highest) = self.scores;
+        self.scores = (lowest.min(score), highest.max(score));
+        let mut is_added = match zset {
+            Zset::Packed { .. } => {
+                self.is_new(member)
+                    && zset.add_new((member, score), (self.len, &mut self.last), limits)
+            }
+            _ if score > highest => zset.push(End::Right, (member, score), limits),
+            _ => score < lowest && zset.push(End::Left, (member, score), limits),
+        };
         if !is_added {
             self.last = None;
             zset.update(member, limits, |old| {
@@ -124,6 +133,9 @@ mod tests {
             assert_eq!(a.next_expiry(), b.next_expiry());
             let [a, b] = zsets.each_ref().map(Zset::as_ref).map(|it| {
                 let members = it.iter(0..it.len()).map(|(member, score)| (member, score.to_bits()));
+                assert!(
+                    it.iter(0..it.len()).all(|(member, score)| it.score(member) == Some(score))
+                );
                 (Vec::from_iter(members), it.encoding())
             });
             assert_eq!(a, b);

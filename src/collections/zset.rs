@@ -18,6 +18,7 @@ mod tests;
 pub(crate) use big::BigZset;
 pub(crate) use ends::{LexEnd, ScoreEnd};
 
+use super::End;
 use super::pack::{self, PACKED_MAX};
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -111,8 +112,7 @@ impl Zset {
                 }
                 packed::insert(bytes, member, kept(*flags, score));
                 if bytes.len() > PACKED_MAX {
-                    let mut set = Box::new(BigZset::new());
-                    packed::iter(bytes).for_each(|(member, score)| set.insert(member, score));
+                    let set = Box::new(BigZset::of(packed::iter(bytes)));
                     *self = Zset::Big { set, flags: *flags };
                 }
             }
@@ -144,6 +144,19 @@ impl Zset {
             {
                 *flags = named(*flags, || len, member, limits);
                 packed::insert_after(bytes, last, member, kept(*flags, score));
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Adds a member at an end of a large set, whose score is beyond all others. Returns false if the set is packed,
+    /// or has the member.
+    pub(super) fn push(&mut self, end: End, (member, score): (&[u8], f64), limits: Limits) -> bool {
+        match self {
+            Zset::Big { set, flags } if set.find(member).is_none() => {
+                *flags = named(*flags, || set.len(), member, limits);
+                set.push(end, member, kept(*flags, score));
                 true
             }
             _ => false,

@@ -10,7 +10,7 @@ use super::{Node, prefetch, service};
 use crate::command::scripting::libraries;
 use crate::command::scripting::program::Catalog;
 use crate::command::{
-    self, Found, Route, Runs, flag, knows_script, may_block, queued, script_named,
+    self, Found, Route, Runner, Runs, flag, knows_script, may_block, queued, script_named,
 };
 use crate::coordinator::{Coordinator, Place};
 use crate::resp::{Args, ArgsBuf, Error};
@@ -124,9 +124,11 @@ impl Local {
     }
 
     /// Returns whether a request must take a link: the coordinator has begun with it or wants to begin a batch with it, it
-    /// is not a client's, or the node has been told on its own port to delay or show what arrives there.
+    /// is not a client's, or the node has been told on its own port to delay or show what arrives there. `found` is
+    /// `None` for a transaction.
     #[inline(always)]
-    fn needs_link(&self, call: &Call<'_>, index: usize, is_script: bool) -> bool {
+    fn needs_link(&self, call: &Call<'_>, index: usize, found: Option<Found>) -> bool {
+        let is_script = found.is_some_and(|it| it.row.run.runs.is_some());
         let (Node { node, .. }, session) = (&self.executor(index).node, &*call.session);
         // Whether a script is better off in a batch depends on its last run.
         let is_free = matches!(call.wait, Wait::Nothing | Wait::Branches(_))
@@ -137,7 +139,7 @@ impl Local {
             || session.routing.is_spread && !(session.routing.only_reads && call.replies.borrow().waiting() == 0)
             || session.is_internal()
             || session.client.is_inner()
-            || node.intake.is_on()
+            || node.intake.is_on() && found.is_none_or(|it| it.runner != Runner::Apply)
             || node.server.pause.is_known()
             || !node.server.monitors.is_empty()
     }
@@ -267,6 +269,7 @@ impl Local {
             #[inline(always)]
             |node, held, call| match row.route {
                 Route::Cursor => scan(node, held, call, args),
+                _ if found.runner == Runner::Apply => node.execute(held, call, found, &args, hash),
                 _ => node.execute_here(held, call, found, &for_keeping(args), hash),
             },
         ))
@@ -536,7 +539,7 @@ impl Service for Local {
             return Outcome::Wait;
         }
         if let Place::Local(index) = place
-            && !self.needs_link(call, index, is_script)
+            && !self.needs_link(call, index, Some(found))
         {
             let outcome = match self.is_in_turn(call) {
                 true if is_script => self.try_script((held, index), call, found, *args),
@@ -587,7 +590,7 @@ impl Service for Local {
             return Outcome::Wait;
         }
         if let Some(index) = index
-            && !self.needs_link(call, index, false)
+            && !self.needs_link(call, index, None)
             // Where other nodes take part, it is faster to follow the earlier requests on their link.
             && (self.is_in_turn(call) || held.sole.is_some() || call.session.watching.is_some())
         {

@@ -13,6 +13,7 @@ use super::super::tree::{Layout, Position, Tree};
 use super::index::{Index, Name};
 use super::record::{self, Encoded};
 use super::removed::Removed;
+use crate::collections::End;
 use crate::collections::relocate::{Cursor, Relocate};
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -156,6 +157,27 @@ impl BigZset {
         let ties = self.insert_in_tree(member, score);
         self.index.insert(member, score, ties == Ties::Many);
         self.settle(ties);
+    }
+
+    /// Inserts a new member whose score is lower or higher than all others, without a search. No range may have been removed.
+    pub(super) fn push(&mut self, end: End, member: &[u8], score: f64) {
+        match end {
+            End::Left => self.tree.push_front((member, score)),
+            End::Right => self.tree.push_back((member, score)),
+        }
+        self.index.insert(member, score, false);
+    }
+
+    /// Returns a set with these members, which are in order.
+    pub(super) fn of<'a>(members: impl Iterator<Item = (&'a [u8], f64)>) -> Self {
+        let (mut set, mut highest) = (BigZset::new(), f64::NEG_INFINITY);
+        for (member, score) in members {
+            match score > std::mem::replace(&mut highest, score) {
+                true => set.push(End::Right, member, score),
+                false => set.insert(member, score),
+            }
+        }
+        set
     }
 
     /// Changes the score of a member.

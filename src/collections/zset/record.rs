@@ -122,19 +122,21 @@ pub(super) fn skip(records: &[u8], most: usize, continues: impl Fn(f64) -> bool)
         else {
             continue;
         };
+        // A small score is its own first byte.
+        let is_alike = |other: u8| other == head || other.max(head) < SMALL;
         // Scores are in order, so that of the last of four decides for all.
         while most - count >= 4
             && let Some((four, after)) = rest.split_at_checked(4 * size)
-            && (0..4).all(|nth| four[nth * size] == head && four[nth * size + middle] == len)
-            && continues(value(head, &rest[3 * size + 1..]))
+            && (0..4).all(|nth| is_alike(four[nth * size]) && four[nth * size + middle] == len)
+            && continues(value(rest[3 * size], &rest[3 * size + 1..]))
         {
             (count, rest) = (count + 4, after);
         }
         while count < most
             && rest.len() >= size
-            && rest[0] == head
+            && is_alike(rest[0])
             && rest[middle] == len
-            && continues(value(head, &rest[1..]))
+            && continues(value(rest[0], &rest[1..]))
         {
             (count, rest) = (count + 1, &rest[size..]);
         }

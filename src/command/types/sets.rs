@@ -271,9 +271,15 @@ fn combine<'a>(
                 return Ok(Vec::new());
             };
             sets.sort_by_key(|set| set.len());
-            let (first, others) = (sets.first(), sets.get(1..).unwrap_or_default());
-            let is_common = |member: &&[u8]| others.iter().all(|set| set.contains(member));
-            first.into_iter().flat_map(|set| set.iter()).filter(is_common).take(most).collect()
+            let mut others =
+                Vec::from_iter(sets.iter().skip(1).map(|&it| Source::Set(it).finder()));
+            let is_common = |member: &&[u8]| others.iter_mut().all(|find| find(member).is_some());
+            sets.first()
+                .into_iter()
+                .flat_map(|set| set.iter())
+                .filter(is_common)
+                .take(most)
+                .collect()
         }
         Algebra::Union => {
             let mut seen = HashSet::new();

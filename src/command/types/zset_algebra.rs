@@ -10,8 +10,12 @@ use crate::command::types::together::read_together;
 use crate::resp::{Args, Error, Reply};
 use crate::spec::Keys;
 use crate::store::ValueRef;
+use rustc_hash::FxHashMap;
 use std::cmp::{Ordering, Reverse};
 use std::collections::{HashMap, HashSet};
+
+/// To index a packed source takes about as long as so many searches.
+const SEARCHES_MAX: usize = 16;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Algebra {
@@ -121,12 +125,14 @@ impl Query {
                 scores.into_iter().collect()
             }
             Algebra::Intersection => {
-                let (first, others) = (sources[0], &sources[1..]);
+                let first = sources[0];
+                let mut others =
+                    Vec::from_iter(sources[1..].iter().map(|(it, weight)| (it.finder(), *weight)));
                 let common = |(member, score): (&'a [u8], f64)| {
                     let mut total = weighted(self.aggregate.share(score), first.1);
-                    for (other, weight) in others {
+                    for (find, weight) in &mut others {
                         // As in Redis, NaN counts as 0 in the first set only.
-                        let score = self.aggregate.share(other.score(member)?) * *weight;
+                        let score = self.aggregate.share(find(member)?) * *weight;
                         total = self.aggregate.of(total, score);
                     }
                     Some((member, total))
@@ -155,7 +161,8 @@ pub(crate) fn only_in_first<'a>(sources: &[Source<'a>]) -> Vec<(&'a [u8], f64)> 
     // A member that is in another source is found after half of them, on average.
     if first.len() * (1 + others.len()) / 2 <= first.len() + total {
         others.sort_by_key(|other| Reverse(other.len()));
-        let is_other = |member: &[u8]| others.iter().any(|other| other.score(member).is_some());
+        let mut others = Vec::from_iter(others.into_iter().map(Source::finder));
+        let mut is_other = |member: &[u8]| others.iter_mut().any(|find| find(member).is_some());
         return first.iter().filter(|(member, _)| !is_other(member)).collect();
     }
     let mut left: HashSet<&[u8]> = first.iter().map(|(member, _)| member).collect();
@@ -213,6 +220,23 @@ impl<'a> Source<'a> {
             Source::None => None,
             Source::Zset(zset) => zset.score(member),
             Source::Set(set) => set.contains(member).then_some(1.0),
+        }
+    }
+
+    /// Returns a function that gives the score of a member. A packed source is searched from its start, so the function makes
+    /// an index once it has been called often.
+    pub(crate) fn finder(self) -> impl FnMut(&[u8]) -> Option<f64> + use<'a> {
+        let is_packed = matches!(
+            self,
+            Source::Zset(ZsetRef::Packed { .. }) | Source::Set(SetRef::Packed { .. })
+        );
+        let (mut calls, mut index) = (0, None::<FxHashMap<&'a [u8], f64>>);
+        move |member| {
+            calls += 1;
+            match is_packed && calls > SEARCHES_MAX {
+                true => index.get_or_insert_with(|| self.iter().collect()).get(member).copied(),
+                false => self.score(member),
+            }
         }
     }
 
@@ -313,8 +337,9 @@ pub(crate) fn cardinality(
     let mut sources = sources(&distinct_values(values))?;
     let most = limit(args, 2 + keys)?;
     sources.sort_by_key(|source| source.len());
-    let (first, others) = (sources[0], &sources[1..]);
-    let is_common = |member: &[u8]| others.iter().all(|other| other.score(member).is_some());
+    let (first, mut others) =
+        (sources[0], Vec::from_iter(sources[1..].iter().map(|it| it.finder())));
+    let mut is_common = |member: &[u8]| others.iter_mut().all(|find| find(member).is_some());
     let common = first.iter().filter(|(member, _)| is_common(member));
     reply.int(common.take(most).count() as i64);
     Ok(())

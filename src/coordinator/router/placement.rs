@@ -3,7 +3,7 @@
 use super::Router;
 use super::dedicated::DedicatedLinks;
 use super::scope::{Scope, concerns_all};
-use crate::command::{Found, Route, channel_slot, flag, queued};
+use crate::command::{Found, Route, Runner, channel_slot, flag, queued};
 use crate::coordinator::plan::{needs_others, one_slot};
 use crate::resp::Args;
 use crate::server::Queue;
@@ -55,6 +55,7 @@ impl Router {
         let (row, sole) = (found.row, self.sole().map(Place::Local));
         let by_keys = || self.place_of_node(self.only_node(found, args).ok().flatten());
         match row.route {
+            _ if found.runner == Runner::Apply => sole.unwrap_or(Place::Other),
             _ if row.has(flag::ADMIN) => Place::Other,
             Route::Channel => {
                 let of_slot = |slot| self.place_of_slot(slot);
