@@ -117,8 +117,10 @@ fn meminfo(field: &str) -> u64 {
     kb.unwrap_or(0) * 1024
 }
 
-/// Returns statistics of the allocator in bytes: allocated, in active pages, and resident.
-pub(crate) fn allocator() -> (u64, u64, u64) {
+/// Statistics of the allocator in bytes: allocated, in active pages, and resident.
+type AllocatorBytes = (u64, u64, u64);
+
+pub(crate) fn allocator() -> AllocatorBytes {
     use tikv_jemalloc_ctl::{epoch, stats};
     // Advancing the epoch refreshes the statistics.
     if epoch::advance().is_err() {
@@ -130,8 +132,8 @@ pub(crate) fn allocator() -> (u64, u64, u64) {
 
 /// Returns [`allocator`] as of the last 100 ms, as Redis does in INFO. To refresh it takes ten times as long as the rest
 /// of `INFO memory`.
-pub(crate) fn recent_allocator() -> (u64, u64, u64) {
-    static LAST: Mutex<Option<(Instant, (u64, u64, u64))>> = Mutex::new(None);
+pub(crate) fn recent_allocator() -> AllocatorBytes {
+    static LAST: Mutex<Option<(Instant, AllocatorBytes)>> = Mutex::new(None);
     let mut last = LAST.lock();
     last.take_if(|(at, _)| at.elapsed() > Duration::from_millis(100));
     last.get_or_insert_with(|| (Instant::now(), allocator())).1
