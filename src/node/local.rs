@@ -183,8 +183,7 @@ impl Local {
         &'a self,
         (held, index): (&mut Held<'a>, usize),
         call: &mut Call<'_>,
-        (found, args, hash): (Found, Args<'_>, u64),
-
+        (found, args, hash): (Found, &Args<'_>, u64),
         execute: impl FnOnce(&'a Node, &mut service::Held<'a>, &mut Call<'_>) -> Outcome,
     ) -> Outcome {
         let (local, node) = (&self.nodes.all()[index], &self.executor(index).node);
@@ -195,7 +194,8 @@ impl Local {
         let sampled = local.stats.is_sample_due().then(Timestamp::now);
         let outcome = execute(node, held, call);
         if let Some(start) = sampled {
-            call.server.note_prefix(&local.stats, Timestamp::now().ns_since(start), found.id, args);
+            let ns = Timestamp::now().ns_since(start);
+            call.server.note_prefix(&local.stats, ns, found.id, *args);
         }
         let more = match outcome {
             Outcome::Done { failed } => {
@@ -217,7 +217,7 @@ impl Local {
         };
         // If holding begins later, its first round has all that this reply reveals.
         if more != 0 || was_protected || local.handle.replication.is_holding() {
-            let bits = more | local.exposure(found, || args, hash, was_protected);
+            let bits = more | local.exposure(found, || *args, hash, was_protected);
             call.session.routing.executed_at = local.bit;
             call.session.exposure.bits |= bits;
             call.session.exposure.nodes |= if bits != 0 { local.bit } else { 0 };
@@ -231,14 +231,14 @@ impl Local {
         &'a self,
         (held, index): (&mut Held<'a>, usize),
         call: &mut Call<'_>,
-        (found, args, hash): (Found, Args<'_>, u64),
+        (found, args, hash): (Found, &Args<'_>, u64),
     ) -> Option<Outcome> {
         let (node, row) = (&self.executor(index).node, found.row);
         let waiters = || &self.nodes.all()[index].handle.server.waiters;
         // A later reply gets its holds when it is ready. Behind others, that could be long after a failover.
         if (row.run.wait.is_some() || row.run.walk.is_some()) && call.replies.borrow().waiting() > 0
         {
-            match row.run.wait.map(|wait| wait(args)) {
+            match row.run.wait.map(|wait| wait(*args)) {
                 None => return None,
                 Some(Ok(Some(_))) => return Some(Outcome::Wait),
                 Some(_) => {}
@@ -246,15 +246,15 @@ impl Local {
         }
         if row.run.wait.is_some() && !waiters().is_empty() {
             // It would overtake the clients that wait for a notification, which only the coordinator prevents.
-            if row.keys.positions(args).any(|at| waiters().has_notices(args.at(at))) {
+            if row.keys.positions(*args).any(|at| waiters().has_notices(args.at(at))) {
                 return None;
             }
         }
-        let hash = if hash >= HASH_MIN { hash } else { node.route_key(found, args) };
+        let hash = if hash >= HASH_MIN { hash } else { node.route_key(found, *args) };
         let (member, guard) = (node.member.as_ref()?, &mut self.enter(held, index).guard);
         match found.is_single_key {
             true => member.admit_slot(guard, call.session, slot_in(hash)).ok()?,
-            false => member.admit(guard, call.session, found, args).ok()?,
+            false => member.admit(guard, call.session, found, *args).ok()?,
         }
         if row.route == Route::Watch
             && (call.session.queue.is_some()
@@ -268,8 +268,8 @@ impl Local {
             (found, args, hash),
             #[inline(always)]
             |node, held, call| match row.route {
-                Route::Cursor => scan(node, held, call, args),
-                _ if found.runner == Runner::Apply => node.execute(held, call, found, &args, hash),
+                Route::Cursor => scan(node, held, call, *args),
+                _ if found.runner == Runner::Apply => node.execute(held, call, found, args, hash),
                 _ => node.execute_here(held, call, found, &for_keeping(args), hash),
             },
         ))
@@ -289,7 +289,7 @@ impl Local {
             return None;
         }
         call.session.execution.trial = trial;
-        let outcome = self.execute_at((held, index), call, (found, args, 0));
+        let outcome = self.execute_at((held, index), call, (found, &args, 0));
         if std::mem::replace(&mut call.session.execution.trial, Trial::Executed) == Trial::Returned
         {
             self.coordinator.note_returned(found, args);
@@ -350,7 +350,7 @@ impl Local {
         let outcome = node.read_as_standby(
             self.enter(held, index),
             &mut at(local, call),
-            (found, &for_keeping(args), hash),
+            (found, &for_keeping(&args), hash),
         );
         call.session.execution.trial = Trial::Executed;
         if let Some(start) = sampled {
@@ -543,7 +543,7 @@ impl Service for Local {
         {
             let outcome = match self.is_in_turn(call) {
                 true if is_script => self.try_script((held, index), call, found, *args),
-                true => self.execute_at((held, index), call, (found, *args, route_key)),
+                true => self.execute_at((held, index), call, (found, args, route_key)),
                 // Where other nodes take part, it is faster to follow the earlier requests on their link.
                 false => held.sole.map(|_| Outcome::Wait),
             };
@@ -603,7 +603,7 @@ impl Service for Local {
                 return self.run(
                     (held, index),
                     call,
-                    (exec, EXEC.args(), 0),
+                    (exec, &EXEC.args(), 0),
                     |node, held, call| node.execute_queue(held, call, queue),
                 );
             }

@@ -17,6 +17,7 @@ use super::backlog::Backlog;
 use crate::resp::{Args, Expected};
 use crate::store::allocated;
 use bytes::Bytes;
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::io;
 use std::ops::Deref;
@@ -53,15 +54,16 @@ pub(crate) enum Usage {
     Forward,
 }
 
-/// Returns a request that was read for forwarding, in a form that is fit for [`Usage::Keep`].
+/// Returns a request that was read for forwarding, in a form that is fit for [`Usage::Keep`]. Most requests are only
+/// borrowed, since copying what was just written field by field stalls the CPU.
 #[inline]
-pub(crate) fn for_keeping(args: Args<'_>) -> Args<'_> {
+pub(crate) fn for_keeping<'r, 'a>(args: &'r Args<'a>) -> Cow<'r, Args<'a>> {
     let fits =
         |argument: &[u8]| allocated(args.buffer_len() + TAIL_BYTES) == allocated(argument.len());
     if args.buffer_len() < OWN_MISSING_MIN || args.from(1).any(fits) {
-        args
+        Cow::Borrowed(args)
     } else {
-        args.within(None)
+        Cow::Owned(args.within(None))
     }
 }
 

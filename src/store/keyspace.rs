@@ -413,13 +413,11 @@ impl<'a> Keyspace<'a> {
             (Expiry::Keep | Expiry::Never, _) => 0,
         };
         let bytes = key.len() + value.len();
-        let is_crowded = crowded && !shard.has_cell_for(key.len(), value.len(), expires_at != 0);
-        let value = Input::Str { value, slack: 0, form };
-        let content = Content { tag: shard.tags.of(db), key, value, expires_at };
-        if is_crowded {
+        if crowded && !shard.has_cell_for(key.len(), value.len(), expires_at != 0) {
             return Err(Error::ShardFull);
         }
-        shard.set(hash, found, content, now, budget);
+        let (tag, value) = (shard.tags.of(db), Input::Str { value, slack: 0, form });
+        shard.set(hash, found, Content { tag, key, value, expires_at }, now, budget);
         shard.note_write(Key { db, name: key, hash }, bytes, now, budget);
         Ok(())
     }
