@@ -343,7 +343,12 @@ pub(super) fn local_and_nodes(
             if !sections.iter().any(|section| SECTIONS_OF_NODES.contains(section)) {
                 return Ok(Planned::Local);
             }
-            let request = ArgsBuf::build(&[b"INFO", b"default"]);
+            // The sums of other sections need fields from outside those sections, such as the id of a node's process.
+            let asked = match sections[..] {
+                [section @ ("keyspace" | "persistence" | "stats")] => section,
+                _ => "default",
+            };
+            let request = ArgsBuf::build(&[b"INFO", asked.as_bytes()]);
             let all = known.shown();
             let join = Join::Info { own: Bytes::new(), sections, addrs, all };
             Planned::Parts(to(up, request.args()), join)

@@ -300,3 +300,19 @@ fn a_lone_server_answers_about_itself_without_a_link() {
         sorted(&exec(&mut conn, "CONFIG GET *").items()[0])
     );
 }
+
+#[test]
+fn a_single_section_of_info_has_the_sums_of_three_servers() {
+    let site = Site::new();
+    let servers = site.three("--colocate-auto no --replicas 0");
+    let conn = &mut servers[0].conn();
+    run_all(conn, "SET {a} 1;SET {b} 1;SET {c} 1;GET {a};GET {b};GET {c}");
+    for (section, line) in [
+        ("keyspace", "db0:keys=3,"),
+        ("stats", "keyspace_hits:3\r"),
+        ("persistence", "rdb_changes_since_last_save:3\r"),
+    ] {
+        let text = conn.cmd(&format!("INFO {section}")).text();
+        assert!(text.contains(line), "{text}");
+    }
+}

@@ -233,21 +233,34 @@ impl Operation {
             Operation::Diff => fold(start(), others, |a, b| a & !b),
             Operation::Diff1 => fold(union_of_others(), &[first], |a, b| a & !b),
             Operation::AndOr => fold(union_of_others(), &[first], |a, b| a & b),
-            Operation::One => {
-                let (mut seen, mut repeated) = (start(), vec![0u8; len]);
-                for other in others {
-                    for ((seen, repeated), byte) in seen.iter_mut().zip(&mut repeated).zip(*other) {
-                        *repeated |= *seen & byte;
-                        *seen |= byte;
-                    }
-                }
-                fold(seen, &[&repeated[..]], |a, b| a & !b)
-            }
+            Operation::One => set_once(strings, len),
         }
     }
 }
 
+/// Returns the bits that are set in exactly one of the strings, the longest of which has `len` bytes.
+#[multiversion(targets = "simd")]
+fn set_once(strings: &[&[u8]], len: usize) -> Vec<u8> {
+    // A block stays in the processor's cache while all strings pass over it.
+    const BLOCK: usize = 4096;
+    let (mut result, mut rests) = (vec![0; len], strings.to_vec());
+    for block in result.chunks_mut(BLOCK) {
+        let mut repeated = [0u8; BLOCK];
+        for rest in &mut rests {
+            for ((seen, repeated), byte) in block.iter_mut().zip(&mut repeated).zip(*rest) {
+                *repeated |= *seen & byte;
+                *seen |= byte;
+            }
+            *rest = rest.get(BLOCK..).unwrap_or_default();
+        }
+        block.iter_mut().zip(&repeated).for_each(|(seen, repeated)| *seen &= !repeated);
+        rests.retain(|rest| !rest.is_empty());
+    }
+    result
+}
+
 /// Combines `result` with each of the strings, none of which is longer.
+#[multiversion(targets = "simd")]
 fn fold(mut result: Vec<u8>, strings: &[&[u8]], combine: impl Fn(u8, u8) -> u8) -> Vec<u8> {
     for string in strings {
         let (common, rest) = result.split_at_mut(string.len());
@@ -301,4 +314,40 @@ pub(crate) fn bitop(
     }
     reply.int(result.len() as i64);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn operations_on_long_strings_give_what_they_give_bit_by_bit() {
+        let mut random = fastrand::Rng::with_seed(5);
+        for lens in [[0, 9000, 4096], [4097, 31, 8192], [12_289, 12_289, 1], [0, 0, 0]] {
+            let strings = lens.map(|len| Vec::from_iter((0..len).map(|_| random.u8(..))));
+            let strings = strings.each_ref().map(Vec::as_slice);
+            let bit = |string: &[u8], at: usize| {
+                string.get(at / 8).is_some_and(|byte| byte & 1 << (at % 8) != 0)
+            };
+            for (name, operation) in Operation::NAMED.into_iter().filter(|it| it.0 != "NOT") {
+                let result = operation.of(&strings);
+                assert_eq!(Some(result.len()), lens.into_iter().max());
+                for at in 0..8 * result.len() {
+                    let bits @ [first, second, third] = strings.map(|it| bit(it, at));
+                    let count = bits.into_iter().filter(|&it| it).count();
+                    let expected = match operation {
+                        Operation::And => count == 3,
+                        Operation::Or => count > 0,
+                        Operation::Xor => count % 2 == 1,
+                        Operation::Not => !first,
+                        Operation::Diff => first && count == 1,
+                        Operation::Diff1 => !first && count > 0,
+                        Operation::AndOr => first && (second || third),
+                        Operation::One => count == 1,
+                    };
+                    assert_eq!(bit(&result, at), expected, "{name} of {lens:?}, bit {at}");
+                }
+            }
+        }
+    }
 }

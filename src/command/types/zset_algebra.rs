@@ -114,7 +114,9 @@ impl Query {
                 only_in_first(&sources.iter().map(|(source, _)| *source).collect::<Vec<_>>())
             }
             Algebra::Union => {
-                let mut scores: HashMap<&[u8], f64> = HashMap::new();
+                // Growing would hash all members again. Further sources may only repeat the two largest ones.
+                let expected = sources.iter().rev().take(2).map(|(source, _)| source.len()).sum();
+                let mut scores: HashMap<&[u8], f64> = HashMap::with_capacity(expected);
                 for (source, weight) in &sources {
                     for (member, score) in source.iter() {
                         let score = weighted(self.aggregate.share(score), *weight);
