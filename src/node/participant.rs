@@ -278,7 +278,7 @@ impl Node {
         command: Args<'_>,
         reply: &mut Reply<'_>,
     ) -> Result<(), Error> {
-        let (server, ClientMode { db, proto, is_quiet }, found) =
+        let (server, ClientMode { db, proto, is_quiet, is_repeated }, found) =
             (call.server, mode, lookup(command)?);
         let (node, row) = (&self.node, found.row);
         if row.has(flag::NO_MULTI) || row.run.runs.is_some() {
@@ -311,6 +311,7 @@ impl Node {
                 db,
                 proto,
                 is_quiet,
+                is_repeated: is_repeated && !row.has_effects(),
                 events: String::from_utf8_lossy(events).into_owned(),
                 writer: work.tracker,
                 writes_before: work.writes,

@@ -8,6 +8,7 @@ use crate::cluster::atomic::workload::{ALL, UNLOCKED, Way, Workload};
 use crate::cluster::atomic::{counter, exec, pipeline};
 use crate::cluster::load::{List, seed_and_seconds};
 use crate::util::{Conn, Server, Value, ok, wait_for, wait_ok};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -208,6 +209,38 @@ fn each_read_counts_once() {
     let (text, line) =
         (reader.cmd("INFO everything").text(), format!("cmdstat_get:calls={},", 200 * KEYS));
     assert!(text.contains(&line), "no {line} in {text}");
+}
+
+/// The batches give up waiting for the slow server, and take locks.
+#[test]
+fn each_read_counts_once_while_a_server_is_slow() {
+    let site = Site::new();
+    let servers = site.three("--replicas 0 --workers 1");
+    let (leader, is_done) = (site.leader(), AtomicBool::new(false));
+    let (door, slow) = (&servers[leader - 1], &servers[leader % 3]);
+    let (writes, reads) = (for_each(KEYS, "SET k@ v;"), for_each(KEYS, "GET k@;"));
+    let repeat = |lines: &str| {
+        let (mut conn, mut rounds) = (door.conn(), 0);
+        while !is_done.load(Relaxed) {
+            assert!(!pipeline(&mut conn, lines).iter().any(|it| matches!(it, Value::Error(_))));
+            rounds += 1;
+        }
+        rounds
+    };
+    pipeline(&mut door.conn(), &writes);
+    let count = scope(|scope| {
+        scope.spawn(|| repeat(&writes));
+        let readers = [(); 2].map(|()| scope.spawn(|| repeat(&reads)));
+        for _ in 0..5 {
+            sleep(Duration::from_millis(300));
+            slow.freeze();
+            sleep(Duration::from_millis(350));
+            slow.thaw();
+        }
+        is_done.store(true, Relaxed);
+        KEYS * readers.map(|it| it.join().unwrap()).iter().sum::<usize>()
+    });
+    assert_eq!(info(&mut door.conn(), "keyspace_hits"), count as u64);
 }
 
 #[test]

@@ -212,6 +212,8 @@ pub(crate) struct Attempt {
     /// The client's own links, if it is tracked.
     own: Option<Rc<Router>>,
     is_quiet: bool,
+    /// The nodes have counted the reads of the current member before.
+    pub(super) is_repeated: bool,
     room: Room,
     findings: Findings,
     phase: Phase,
@@ -252,6 +254,7 @@ impl Attempt {
             router,
             own,
             is_quiet: false,
+            is_repeated: false,
             room: Room::Unneeded,
             findings,
             phase: Phase::Open,
@@ -559,7 +562,8 @@ impl Attempt {
     /// Sends a command to a participant. Returns the index of its reply within the reply to the commit.
     fn add(&mut self, index: usize, request: &[u8], mode: Mode<'_>, replying: Replying) -> usize {
         let (member, events) = (self.member(), mode.events.as_bytes());
-        let mode = ClientMode { db: mode.db, proto: mode.proto, is_quiet: self.is_quiet };
+        let (is_quiet, is_repeated) = (self.is_quiet, self.is_repeated);
+        let mode = ClientMode { db: mode.db, proto: mode.proto, is_quiet, is_repeated };
         let (one, asks) = (&mut self.participants[index], replying == Replying::Now);
         one.line.send(&self.inbox, Verb::Add { replying, mode, member, events }, request, asks);
         self.is_asking |= asks;

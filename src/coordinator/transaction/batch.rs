@@ -377,6 +377,7 @@ async fn submit_all(attempt: &mut Attempt, members: &[Member]) -> Result<Vec<Ans
         let only_looks = matches!(member.work, Work::Request(it, _) if concerns_all(it) && it.row.has(flag::READONLY));
         let needs_transaction = (member.wants_locks || member.role == Role::Single) && !only_looks;
         attempt.begin_member(answers.len() as u16, member.mode.is_quiet, needs_transaction);
+        attempt.is_repeated = member.was_read;
         if member.role == Role::Single {
             attempt.note_all_nodes();
         }

@@ -44,7 +44,7 @@ impl Node {
         &self,
         call: &mut Call<'_>,
         id: u64,
-        ClientMode { db, proto, is_quiet }: ClientMode,
+        ClientMode { db, proto, is_quiet, .. }: ClientMode,
         command: Args<'_>,
     ) -> Result<(), Error> {
         // Slots need not wait for this link: a request that the fence refuses goes back to its coordinator.

@@ -11,7 +11,7 @@ use crate::server::Session;
 use crate::state::transactions::ledger::{Due, Step, UNKEPT, Work};
 use crate::state::{NodeHandle, Tracking};
 use crate::stats::{Event, Timestamp, WorkerStats};
-use crate::store::{Classes, FillLease, FillStats, Keyspace, Store};
+use crate::store::{Classes, Counting, FillLease, FillStats, Keyspace, Store};
 use bytes::BytesMut;
 
 /// Returns the command of a step, unless only its reply matters.
@@ -19,7 +19,7 @@ pub(super) fn request(step: &Step) -> Option<(Found, Args<'_>)> {
     step.request.as_ref().map(|(id, args)| (&all()[usize::from(*id)], args.args()))
 }
 
-/// Executes a command in a database, and counts it if there are `stats`. Returns its reply.
+/// Executes a command in a database, and counts it if there are `stats`, unless it is a repeated read. Returns its reply.
 pub(super) fn execute(
     cx: &mut Context<'_, '_>,
     (found, args): (Found, Args<'_>),
@@ -30,7 +30,10 @@ pub(super) fn execute(
     let reply = &mut Reply::new(&mut output, step.proto);
     cx.session.set_db(db);
     let actor = Actor { db, is_quiet: step.is_quiet, writer: step.writer, reader: None };
+    let (stats, counting) = (stats.filter(|_| !step.is_repeated), cx.keyspace.counting);
+    cx.keyspace.counting = if step.is_repeated { Counting::Nowhere } else { counting };
     let result = cx.execute_as(actor, found, args, reply);
+    cx.keyspace.counting = counting;
     if let Err(error) = &result {
         reply.error(error);
         stats.inspect(|stats| stats.error(error.code()));

@@ -90,6 +90,10 @@ impl Node {
         if !(if is_for_standby { node.replication.is_standby() } else { is_served() }) {
             return Err(ABORTED);
         }
+        if !is_for_standby && !before.holds(now_ms()) {
+            // The reads would be counted, and then once more when they are repeated.
+            return Err(NO_LEASE);
+        }
         let busy = |_| server.scripts.running.busy();
         if !self.keeps_ages.get() {
             self.store.request_all(0, time).map_err(busy)?.keep_ages();

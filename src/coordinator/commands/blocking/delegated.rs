@@ -35,6 +35,7 @@ impl Waiting {
             db: blocked.db,
             proto: self.caller.proto(),
             is_quiet: self.caller.is_quiet,
+            is_repeated: false,
         };
         let member = self.router.routes().table().node(self.node(0).ok()?).number;
         let delegation = link.delegate(mode, blocked.request.args());

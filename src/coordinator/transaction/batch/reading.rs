@@ -20,7 +20,7 @@ use crate::state::transactions::packed::{Packer, REFUSED, UNREAD};
 use crate::stats::Timestamp;
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -63,11 +63,15 @@ impl Run {
                 std::future::pending::<()>().await;
             }
         };
+        let is_counted = Cell::new(false);
         let replies = tokio::select! {
             biased;
-            replies = self.ask_nodes(&asked) => replies,
+            replies = self.ask_nodes(&asked, &is_counted) => replies,
             () = patience => Err(Halt::Again),
         };
+        if replies.is_err() && is_counted.get() {
+            self.batch.members.iter_mut().for_each(|it| it.was_read = true);
+        }
         match (replies, asked.take()) {
             (Ok(replies), asked) => self.check(replies, &asked),
             (Err(_), asked) if asked.is_empty() => self.take_locks(),
@@ -80,7 +84,8 @@ impl Run {
         self.router.scheduler.release_slots(&mut self.batch.claimed);
     }
 
-    async fn ask_nodes(&self, asked: &Asked) -> Result<Replies, Halt> {
+    /// Sets `is_counted` while all nodes have got their reads and none has failed. A slow node still counts its reads.
+    async fn ask_nodes(&self, asked: &Asked, is_counted: &Cell<bool>) -> Result<Replies, Halt> {
         let (router, rules) = (&self.router, Rules::generation());
         let Packed { table, branches, standbys, answers, .. } =
             Packed::new(router, &self.batch).await?;
@@ -120,7 +125,9 @@ impl Run {
             };
             link.line(table.epoch()).await?.send(&inbox, verb, b"", true);
         }
-        let of_nodes = NodeReplies::new(inbox.replies().await?);
+        is_counted.set(true);
+        let of_nodes = inbox.replies().await.inspect_err(|_| is_counted.set(false));
+        let of_nodes = NodeReplies::new(of_nodes?);
         if colocation::hold().is_some() || rules != Rules::generation() {
             return Err(Halt::Again);
         }

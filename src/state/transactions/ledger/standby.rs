@@ -63,6 +63,7 @@ fn decode_step(bytes: &[u8], lookup: Lookup, work: &mut Work) -> Option<()> {
         db: database(db)?,
         proto: if proto == 3 { Proto::Resp3 } else { Proto::Resp2 },
         is_quiet: is_quiet != 0,
+        is_repeated: false,
         events: String::from_utf8_lossy(events).into_owned(),
         writer: 0,
         writes_before: 0,

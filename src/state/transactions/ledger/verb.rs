@@ -15,6 +15,8 @@ pub(crate) struct ClientMode {
     pub(crate) proto: Proto,
     /// CLIENT NO-TOUCH is on.
     pub(crate) is_quiet: bool,
+    /// The command is a read that has been executed and counted before.
+    pub(crate) is_repeated: bool,
 }
 
 /// How slots are asked for.
@@ -132,14 +134,21 @@ fn database(db: u8) -> Result<u8, Error> {
 }
 
 impl ClientMode {
+    const QUIET: u8 = 1;
+    /// A node of 0.4.0 takes this bit for `QUIET`, which does no harm: the first read has touched the keys.
+    const REPEATED: u8 = 2;
+
     fn encode(self) -> [u8; 3] {
-        [self.db, self.proto.version() as u8, self.is_quiet.into()]
+        let flags =
+            u8::from(self.is_quiet) * Self::QUIET + u8::from(self.is_repeated) * Self::REPEATED;
+        [self.db, self.proto.version() as u8, flags]
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, Error> {
-        let &[db, proto, is_quiet] = bytes else { return Err(Error::SYNTAX) };
+        let &[db, proto, flags] = bytes else { return Err(Error::SYNTAX) };
         let proto = if proto == 3 { Proto::Resp3 } else { Proto::Resp2 };
-        Ok(ClientMode { db: database(db)?, proto, is_quiet: is_quiet != 0 })
+        let (is_quiet, is_repeated) = (flags & Self::QUIET != 0, flags & Self::REPEATED != 0);
+        Ok(ClientMode { db: database(db)?, proto, is_quiet, is_repeated })
     }
 }
 
@@ -181,8 +190,8 @@ impl<'a> Verb<'a> {
                     Replying::AtCommit => "QUEUE",
                     Replying::Never => "APPLY",
                 };
-                let ([db, proto, is_quiet], [low, high]) = (mode.encode(), member.to_le_bytes());
-                let mode = [db, proto, is_quiet, low, high];
+                let ([db, proto, flags], [low, high]) = (mode.encode(), member.to_le_bytes());
+                let mode = [db, proto, flags, low, high];
                 put(&[name.as_bytes(), &mode[..if member == 0 { 3 } else { 5 }], events]);
             }
             Verb::Track { client, key: None } => put(&[b"TRACK", one.format(client).as_bytes()]),
@@ -327,7 +336,7 @@ mod tests {
     /// Members of the last release send and expect these words.
     #[test]
     fn verbs_keep_their_spelling() {
-        let mode = ClientMode { db: 5, proto: Proto::Resp3, is_quiet: true };
+        let mode = ClientMode { db: 5, proto: Proto::Resp3, is_quiet: true, is_repeated: true };
         let add = |replying, member, events| Verb::Add { replying, mode, member, events };
         let lock = |how| Verb::Lock { how, epoch: 7, slots: b"s" };
         for (verb, line) in [

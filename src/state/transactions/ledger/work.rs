@@ -15,6 +15,8 @@ pub(crate) struct Step {
     pub(crate) db: u8,
     pub(crate) proto: Proto,
     pub(crate) is_quiet: bool,
+    /// The command is a read that has been executed and counted before.
+    pub(crate) is_repeated: bool,
     /// Unless empty, the events of its first key, in place of its own: `s:spop g:del`, or `-` for none.
     pub(crate) events: String,
     /// The tracking link of its client, or 0.
