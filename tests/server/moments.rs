@@ -92,7 +92,7 @@ fn three_servers_write_during_keys() {
     let servers = site.three("--backend-timeout-ms 10000");
     let [mut lister, mut writer] = [0, 1].map(|at| servers[at].conn());
     // Matching these keys takes long.
-    for number in 0..8 {
+    for number in 0..64 {
         let key = format!("{}{number}", "a".repeat(100_000));
         assert_eq!(writer.args(&[b"SET", key.as_bytes(), b"v"]), ok());
     }
@@ -105,5 +105,5 @@ fn three_servers_write_during_keys() {
         assert_eq!(early.unwrap_or_else(|| lister.read()), Value::Array(vec![]));
         is_passed
     };
-    assert!((0..6).any(is_passed));
+    assert!((0..8).any(is_passed));
 }

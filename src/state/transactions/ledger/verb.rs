@@ -336,7 +336,7 @@ mod tests {
     /// Members of the last release send and expect these words.
     #[test]
     fn verbs_keep_their_spelling() {
-        let mode = ClientMode { db: 5, proto: Proto::Resp3, is_quiet: true, is_repeated: true };
+        let mode = ClientMode { db: 5, proto: Proto::Resp3, is_quiet: true, is_repeated: false };
         let add = |replying, member, events| Verb::Add { replying, mode, member, events };
         let lock = |how| Verb::Lock { how, epoch: 7, slots: b"s" };
         for (verb, line) in [
@@ -362,6 +362,7 @@ mod tests {
             (Verb::Settle, "SETTLE"),
             (Verb::ReadCopy { bytes_max: 9, packed: b"p" }, "READ-COPY 9 p"),
             (Verb::Block(mode), "BLOCK \x05\x03\x01 BLPOP k 0"),
+            (Verb::Block(ClientMode { is_repeated: true, ..mode }), "BLOCK \x05\x03\x03 GET k"),
             (Verb::Cancel, "CANCEL"),
             (Verb::Forget, "FORGET"),
             (Verb::Outcome, "OUTCOME"),
